@@ -342,6 +342,11 @@ pub trait Backend: Send + Sync + 'static {
     fn abort_run_for_memory(&self, why: &str) {
         let _ = why;
     }
+    /// Whether the run has been cancelled. It then has no outcome, and long work should end.
+    #[doc(hidden)]
+    fn is_run_cancelled(&self) -> bool {
+        false
+    }
     /// Starts an operation that takes `span` of true time, whatever the host's clock does.
     #[doc(hidden)]
     fn submit_delay(&self, span: Duration) -> Ticket {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
-    FinalLoss, IDLE_GAP_NS, PROGRAM_EXIT_KIND, SiteId, ci_weight, exit_process, explicit_settings,
-    groups_by_host, with_sites,
+    Cancellation, FinalLoss, IDLE_GAP_NS, PROGRAM_EXIT_KIND, RunError, SiteId, ci_weight,
+    exit_process, explicit_settings, groups_by_host, try_run_until, with_sites,
 };
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};

@@ -12,7 +12,7 @@ use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
 use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
-use seed::internal::format_seconds;
+use seed::internal::{Cancellation, RunError, format_seconds, try_run_until};
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
@@ -22,8 +22,8 @@ use crate::error::Error;
 use crate::internal::run_seed_attached;
 use crate::session::Session;
 
-/// No replay starts after this much wall-clock time. The explanation may then name more operations
-/// than it needs.
+/// The wall-clock time after which the replays are cancelled. The explanation may then name more
+/// operations than it needs.
 pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The number of other continuations that test whether a Rust node's loss is the cause. Without the
@@ -106,24 +106,35 @@ pub fn add_power_loss_note(
     }
     let deadline = Instant::now() + REDUCTION_TIME_MAX;
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
-    let replay_as = |options: &Options, probe: Arc<Probe>| -> Result<Outcome, Error> {
-        let observers = RunObservers::default();
-        Ok(run_seed_attached(session, scenario, options, observers, probe)?.outcome)
+    let replay = |probe: Arc<Probe>| -> Result<Outcome, Error> {
+        Ok(run_seed_attached(session, scenario, &options, RunObservers::default(), probe)?.outcome)
     };
-    let replay = |probe| replay_as(&options, probe);
-    let forcing = |number: usize, loss: &Loss| {
-        Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() })
+    // With another loss, a node may compute for ever. The result is `None` once the time is up.
+    let fails_with = |options: &Options, number: usize, loss: &Loss| {
+        let probe =
+            Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() });
+        let is_late = || Instant::now() >= deadline;
+        let until = Cancellation::when(&is_late);
+        match try_run_until(
+            scenario,
+            session.registry,
+            options,
+            Default::default(),
+            Some(probe),
+            until,
+        ) {
+            Ok(run) => Ok(Some(
+                run.outcome.violations.first().is_some_and(|it| it.check == violation.check),
+            )),
+            Err(RunError::Cancelled { .. }) => Ok(None),
+            Err(error) => Err(Error::of_run("", &error)),
+        }
     };
-    let replay_with = |number: usize, loss: &Loss| replay(forcing(number, loss));
-    let fails =
-        |outcome: Outcome| outcome.violations.first().is_some_and(|it| it.check == violation.check);
     let test_other_runs = |number: usize, power_loss: &RecordedPowerLoss| {
         test_cause(|branch_number, has_loss| {
             let branch = Some(Branch { at: power_loss.at_ns + 1, number: branch_number });
-            let options = Options { branch, ..options.clone() };
             let loss = if has_loss { &power_loss.loss } else { &Loss::default() };
-            (Instant::now() < deadline)
-                .then(|| replay_as(&options, forcing(number, loss)).is_ok_and(fails))
+            fails_with(&Options { branch, ..options.clone() }, number, loss).unwrap_or(Some(false))
         })
     };
 
@@ -138,10 +149,8 @@ pub fn add_power_loss_note(
     for (number, power_loss) in
         power_losses.iter().enumerate().rev().filter(|(_, it)| is_suspect(it))
     {
-        if Instant::now() > deadline {
-            break;
-        }
-        if fails(replay_with(number, &Loss::default())?) {
+        let Some(fails_without_it) = fails_with(&options, number, &Loss::default())? else { break };
+        if fails_without_it {
             continue;
         }
         let is_cause = if runs_programs {
@@ -164,8 +173,9 @@ pub fn add_power_loss_note(
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
-            is_complete &= Instant::now() < deadline;
-            is_complete.then(|| replay_with(number, loss).is_ok_and(fails))
+            let fails = fails_with(&options, number, loss).unwrap_or(Some(false));
+            is_complete &= fails.is_some();
+            fails
         });
         let Some(mut explanation) = explanation else { break };
         if runs_programs {

@@ -7,16 +7,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use seed::internal::try_run;
-use seed::outcome::Outcome;
+use seed::internal::{Cancellation, RunError, try_run_until};
+use seed::outcome::{Outcome, OutcomeWithEvidence};
+use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
 use crate::session::Session;
 
-/// A cancellation callback, polled before each work item. Once it returns true, no more work
-/// starts.
+/// A cancellation callback, polled before each work item and during runs. Once it returns true, no
+/// more work starts.
 pub type ShouldStopFn<'a> = &'a (dyn Fn() -> bool + Sync);
 
 /// Locks a mutex, ignoring poisoning. Use it only for data that a panic cannot leave half updated.
@@ -85,6 +86,20 @@ pub fn parallel_map<T: Send>(
     results.into_values().collect()
 }
 
+/// Runs one seed. Returns `None` if `stop` has cancelled it.
+pub(crate) fn run_until(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    stop: &dyn Fn() -> bool,
+) -> Result<Option<OutcomeWithEvidence>, RunError> {
+    let cancellation = Cancellation::when(stop);
+    match try_run_until(scenario, registry, options, Default::default(), None, cancellation) {
+        Err(RunError::Cancelled { .. }) => Ok(None),
+        run => run.map(Some),
+    }
+}
+
 /// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
 /// omitted. `progress` receives the numbers of finished and failed runs.
 pub fn run_scenarios_parallel(
@@ -97,11 +112,12 @@ pub fn run_scenarios_parallel(
     let mut failed = 0;
     let run_one = |i: usize| {
         let (scenario, options) = &requests[i];
-        let run = try_run(scenario, session.registry, options, Default::default(), None);
-        run.map(|run| run.outcome).map_err(|error| Error::of_run("", &error))
+        let run = run_until(scenario, session.registry, options, stop).transpose()?;
+        Some(run.map(|run| run.outcome).map_err(|error| Error::of_run("", &error)))
     };
     progress(0, 0);
     parallel_for_each(requests.len(), jobs_or_cpu_count(None), stop, run_one, |i, outcome| {
+        let Some(outcome) = outcome else { return };
         failed += u64::from(outcome.as_ref().is_ok_and(Outcome::failed));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);

@@ -29,8 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use host::text;
 use host::text::shell_quote;
@@ -48,6 +47,7 @@ use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::write_atomically;
 use crate::origin::RunProvenance;
+use crate::parallel::run_until;
 use crate::session::Session;
 use crate::shrink::FailureIdentity as Kind;
 
@@ -252,27 +252,19 @@ struct PlanReplayer<'a> {
 impl PlanReplayer<'_> {
     fn run_with_interleaving(&self, interleaving: u64) -> Result<Outcome, Error> {
         let options = Options { weave: interleaving, ..self.options.clone() };
-        let scenario = self.scenario.clone();
-        let registry = self.session.registry;
-        let (sender, receiver) = mpsc::channel();
-        // A node that never yields cannot be stopped, so its thread is abandoned.
-        std::thread::spawn(move || {
-            drop(sender.send(seed::run::run(&scenario, registry, &options)))
-        });
-        let run = match receiver.recv_timeout(self.timeout) {
-            Ok(run) => run,
-            Err(RecvTimeoutError::Disconnected) => panic!("the replay of a saved plan panicked"),
-            Err(RecvTimeoutError::Timeout) => {
-                let text = format!(
-                    "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
-                     a node may loop without awaiting",
-                    self.plan_path.display(),
-                    self.timeout
-                );
-                return Err(Error::new(exit::LIMIT, text));
-            }
-        };
-        run.map_err(|why| error_with_plan_path(self.plan_path, Error::invalid_data(why)))
+        let started = Instant::now();
+        let is_late = || started.elapsed() >= self.timeout;
+        let run = run_until(&self.scenario, self.session.registry, &options, &is_late)
+            .map_err(|why| error_with_plan_path(self.plan_path, Error::of_run("", &why)))?;
+        run.map(|run| run.outcome).ok_or_else(|| {
+            let text = format!(
+                "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
+                 a node may loop without awaiting",
+                self.plan_path.display(),
+                self.timeout
+            );
+            Error::new(exit::LIMIT, text)
+        })
     }
 
     /// Whether a run failed with the check and class that the plan recorded.

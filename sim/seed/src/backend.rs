@@ -352,6 +352,10 @@ impl Backend for SimBackend {
         self.with_world(|world| world.env.termination.set_out_of_memory(why.into()));
     }
 
+    fn is_run_cancelled(&self) -> bool {
+        self.run_handle.try_world().is_some_and(|world| world.env.cancel_flag.is_set())
+    }
+
     fn submit_delay(&self, span: Duration) -> Ticket {
         self.with_world(|w| w.env.scheduler.submit_delay(self.host_index, host::unit::nanos(span)))
             .unwrap_or(NEVER_COMPLETING_TICKET)

@@ -25,6 +25,7 @@ use host::internal::services::ServiceSpec;
 use crate::Time;
 use crate::backend::SimBackend;
 use crate::branch::Branch;
+use crate::cancellation::CancelFlag;
 use crate::check::FinalFault;
 use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
@@ -139,6 +140,7 @@ pub(crate) struct EngineConfig {
     pub world_snapshot_at: Option<Time>,
     pub observers: RunObservers,
     pub isolator: Option<Isolator>,
+    pub cancel_flag: CancelFlag,
     /// See [`host::Host::attachment`].
     pub attachment: Option<host::backend::Attachment>,
 }
@@ -402,17 +404,17 @@ impl Engine {
         spawn_task(self.run_handle, &mut world, host, thread, "main", root)
     }
 
-    /// Whether the run has used up the scenario's `limits.polls`.
+    /// Whether the run has used up the scenario's `limits.polls`, or is cancelled.
     #[inline]
-    pub fn is_over_poll_limit(&self, world: &World) -> bool {
-        world.env.stats.totals().polls > self.config.polls_max
+    pub fn must_end(&self, world: &World) -> bool {
+        world.env.stats.totals().polls > self.config.polls_max || self.config.cancel_flag.is_set()
     }
 
     /// Whether [`Self::run_watchdog`] has anything to look at.
     #[inline]
     fn needs_watchdog(&self, world: &World) -> bool {
         world.env.termination.has_failure()
-            || self.is_over_poll_limit(world)
+            || self.must_end(world)
             || self.events_since_memory_check >= EVENTS_PER_MEMORY_CHECK
     }
 
@@ -430,22 +432,24 @@ impl Engine {
         }
     }
 
-    /// Detects livelocks, stray panics and exceeded limits, none of which would end the run by
-    /// themselves.
+    /// Detects a cancellation, livelocks, stray panics and exceeded limits, none of which would end
+    /// the run by themselves.
     fn run_watchdog(&mut self) {
         let mut world = self.run_handle.world();
         let now = world.now();
         let EngineConfig { polls_max, memory_bytes_max: bytes_max, .. } = self.config;
         let mut failure = None;
         let mut kind = None;
-        if let Some(text) = world.env.termination.take_out_of_memory() {
+        if self.config.cancel_flag.is_set() {
+            self.phase = RunPhase::Finished;
+        } else if let Some(text) = world.env.termination.take_out_of_memory() {
             failure = Some((FailureClass::Memory, text));
         } else if let Some(text) = world.env.termination.take_livelock() {
             failure = Some((FailureClass::Livelock, text));
         } else if let Some(panic) = world.env.termination.take_panic() {
             failure = Some((FailureClass::Panic, panic.text));
             kind = Some(panic.kind);
-        } else if self.is_over_poll_limit(&world) {
+        } else if world.env.stats.totals().polls > polls_max {
             failure = Some((
                 FailureClass::Time,
                 format!("more than {polls_max} polls; the limit is `limits.polls`"),

@@ -6,6 +6,7 @@ pub(crate) mod run_error;
 use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
+pub use crate::cancellation::Cancellation;
 pub use crate::escape::report_escape;
 pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
@@ -16,7 +17,7 @@ pub use crate::panics::{
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
 pub use crate::run::setup::final_fault_of;
-pub use crate::run::simulate::try_run;
+pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{
     aimable_fault_kinds, ci_weight, explicit_settings, groups_by_host, node_settings, with_sites,
     workload_settings,

@@ -50,6 +50,7 @@ mod aim;
 mod backend;
 mod blocked;
 pub mod branch;
+mod cancellation;
 pub mod check;
 pub mod claims;
 #[cfg(not(without_compat))]

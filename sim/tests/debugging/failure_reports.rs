@@ -257,24 +257,3 @@ fn member_with_an_old_disk_is_explained() {
     project.write("test.toml", scenario);
     project.run("run test.toml").assert(3, &["disk_restored", "hint:", "an old copy of the disk"]);
 }
-
-/// Only the crash keeps n2 from its endless loop.
-#[test]
-fn replay_that_never_ends_does_not_hold_back_the_report() {
-    let project = Project::new("report_endless");
-    project.write(
-        "server",
-        "mkdir lock || exit 1\nsleep 1.8\nwhile [ $1 = 2 ]; do i=$((i + 1)); done\nsleep 999\n",
-    );
-    let scenario = "title = 'test'
-        profile = 'ssd_lan'
-        duration = '3s'
-        cluster = { hosts = 2, program = 'sh {here}/server {id}' }
-        workload = [{ kind = 'program', count = 1, run = 'sleep 2' }]
-        fault = [{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }]
-        check.always = ['command_succeeds']";
-    project.write("test.toml", scenario);
-    let report = project.run("run test.toml");
-    report.assert(3, &["FAIL exit", "crash n2"]);
-    assert_lacks(&report, &["does not occur without"]);
-}

@@ -3,6 +3,7 @@
 
 mod branches;
 mod break_on;
+mod cancellation;
 mod failure_reports;
 mod gdb;
 mod kept_plans;

@@ -45,7 +45,7 @@ pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
     let is_logged = debugging.is_some();
     let result = match debugging {
         Some(options) => run_isolated(&isolation, launch, Some(options)),
-        None => look_up_or_run(&isolation, launch),
+        None => look_up_or_run(host, &isolation, launch),
     }?;
     if result.duration >= isolation.time_without_faults {
         return None;
@@ -60,13 +60,17 @@ pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
     Some(result.tree.clone())
 }
 
-fn look_up_or_run(isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResult>> {
+fn look_up_or_run(host: &Host, isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResult>> {
     let key = format!("{} {}", isolation.fingerprint, describe_inputs(launch));
     let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, result)) = lock().iter().find(|(known, _)| *known == key) {
         return result.clone();
     }
     let result = run_isolated(isolation, launch, None);
+    // A cancelled run says nothing about the command, and must not change the seeds that follow.
+    if host.raw_backend().is_run_cancelled() {
+        return None;
+    }
     let mut cache = lock();
     if cache.len() == ENTRIES_MAX {
         cache.pop_front();

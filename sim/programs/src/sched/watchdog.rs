@@ -175,6 +175,9 @@ impl Watchdog {
 
     /// Handles a tick of the timer. An error ends the run.
     pub fn on_tick(&self, ctx: &Context, watch: &mut TurnWatch) -> io::Result<Decision> {
+        if ctx.machine.host.raw_backend().is_run_cancelled() {
+            return Err(io::Error::other("the run was cancelled"));
+        }
         ctx.machine.quota.check_memory(ctx.process().image().name());
         if ctx.machine.quota.is_exceeded() {
             return Ok(Decision::Preempt);

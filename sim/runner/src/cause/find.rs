@@ -1,7 +1,7 @@
 //! Searches for the cause of a failed run, within a time budget.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use seed::Time;
@@ -12,7 +12,7 @@ use seed::plan::Plan;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::ladder::{BranchPoint, FailureToExplain, search_for_knee};
+use super::ladder::{BranchPoint, FailureToExplain, search_until};
 use crate::error::Error;
 use crate::parallel::{ShouldStopFn, jobs_or_cpu_count};
 use crate::session::Session;
@@ -114,16 +114,15 @@ pub fn find_cause(
     };
     let from = host::unit::nanos(scenario.head.boot).min(violation.at_ns);
     let started = Instant::now();
-    let mut done = 0;
-    let should_stop = AtomicBool::new(false);
+    let done = AtomicU64::new(0);
+    // A result needs at least one instant.
+    let is_over = || {
+        done.load(Ordering::Relaxed) > 0 && (started.elapsed() >= config.wall_time_budget || stop())
+    };
     let size = (config.instants_per_round, config.rounds);
-    let searched =
-        search_for_knee(&failure, (from, violation.at_ns), size, &should_stop, &mut |_| {
-            done += 1;
-            progress(done);
-            should_stop
-                .store(started.elapsed() >= config.wall_time_budget || stop(), Ordering::SeqCst);
-        });
+    let searched = search_until(&failure, (from, violation.at_ns), size, &is_over, &mut |_| {
+        progress(done.fetch_add(1, Ordering::Relaxed) + 1);
+    });
     let searched = searched.map_err(Error::invalid_data)?;
     let reason = if stop() {
         EarlyStopReason::Interrupted

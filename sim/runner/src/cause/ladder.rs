@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::branch::Branch;
-use crate::parallel::parallel_map;
+use crate::parallel::{ShouldStopFn, parallel_map, run_until};
 use crate::shrink::FailureIdentity;
 use seed::Time;
-use seed::internal::FinalLoss;
+use seed::internal::{FinalLoss, RunError};
 use seed::registry::Registry;
-use seed::run::{Options, run};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 /// The search ends once the two rungs of the knee are closer than this.
@@ -132,9 +132,19 @@ pub struct KneeSearchResult {
 /// Like [`measure_failure_rates`], but also reports whether the search was stopped early.
 pub fn search_for_knee(
     failure: &FailureToExplain,
+    span: (Time, Time),
+    size: (u64, u64),
+    stop: &AtomicBool,
+    on_rung: &mut dyn FnMut(&BranchPoint),
+) -> Result<KneeSearchResult, String> {
+    search_until(failure, span, size, &|| stop.load(Ordering::Relaxed), on_rung)
+}
+
+pub(super) fn search_until(
+    failure: &FailureToExplain,
     (from, to): (Time, Time),
     (rungs, rounds): (u64, u64),
-    stop: &AtomicBool,
+    stop: ShouldStopFn<'_>,
     on_rung: &mut dyn FnMut(&BranchPoint),
 ) -> Result<KneeSearchResult, String> {
     let mut measured_instants: Vec<BranchPoint> = Vec::new();
@@ -148,10 +158,10 @@ pub fn search_for_knee(
             if measured_instants.iter().any(|point| point.at == at) {
                 continue;
             }
-            if stop.load(Ordering::Relaxed) {
+            let Some(point) = run_branches_at(failure, at, stop).map_err(|it| it.to_string())?
+            else {
                 return Ok(KneeSearchResult { measured_instants, is_complete: false });
-            }
-            let point = run_branches_at(failure, at)?;
+            };
             on_rung(&point);
             measured_instants.push(point);
             // Shrinking often leaves a plan that always fails. Its rate cannot rise.
@@ -169,7 +179,12 @@ pub fn search_for_knee(
     Ok(KneeSearchResult { measured_instants, is_complete: true })
 }
 
-fn run_branches_at(failure: &FailureToExplain, at: Time) -> Result<BranchPoint, String> {
+/// Returns `None` if `stop` has cancelled a branch.
+fn run_branches_at(
+    failure: &FailureToExplain,
+    at: Time,
+    stop: ShouldStopFn<'_>,
+) -> Result<Option<BranchPoint>, RunError> {
     // A branch of a seed replaces the faults that have not fired. A plan has no others, so it drops them.
     let plan = failure.options.plan.as_ref().map(|original| {
         let mut plan = original.clone();
@@ -177,17 +192,20 @@ fn run_branches_at(failure: &FailureToExplain, at: Time) -> Result<BranchPoint, 
         FinalLoss::of_plan(original).unwrap_or_default().record_in(&mut plan);
         plan
     });
-    let fails_alike = |index: usize| -> Result<bool, String> {
+    let fails_alike = |index: usize| -> Result<Option<bool>, RunError> {
         let branch = Some(Branch { at, number: index as u64 + 1 });
         let options = Options { branch, plan: plan.clone(), ..failure.options.clone() };
-        let outcome = run(&failure.scenario, failure.registry, &options)?;
-        Ok(FailureIdentity::of(&outcome, &failure.scenario).as_ref() == Some(&failure.kind))
+        let run = run_until(&failure.scenario, failure.registry, &options, stop)?;
+        Ok(run.map(|it| {
+            FailureIdentity::of(&it.outcome, &failure.scenario).as_ref() == Some(&failure.kind)
+        }))
     };
     let mut failed = 0;
     for has_failed in parallel_map(failure.branches as usize, failure.jobs, fails_alike) {
-        failed += u64::from(has_failed?);
+        let Some(has_failed) = has_failed? else { return Ok(None) };
+        failed += u64::from(has_failed);
     }
-    Ok(BranchPoint { at, failed, runs: failure.branches })
+    Ok(Some(BranchPoint { at, failed, runs: failure.branches }))
 }
 
 #[cfg(test)]

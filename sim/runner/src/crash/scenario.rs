@@ -18,8 +18,8 @@ use seed::scenario::Scenario;
 
 use super::Progress;
 use crate::error::Error;
-use crate::internal::{run_seed, run_seed_with_evidence};
-use crate::parallel::{ShouldStopFn, parallel_for_each};
+use crate::internal::run_seed_with_evidence;
+use crate::parallel::{ShouldStopFn, parallel_for_each, run_until};
 use crate::search::sample_evenly;
 use crate::session::Session;
 
@@ -189,11 +189,13 @@ pub fn run_at_every_crash_point(
             each: None,
         };
         let options = with_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off);
-        run_seed(session, scenario, &options, "").map(|outcome| (options, outcome))
+        let run = run_until(scenario, session.registry, &options, stop).transpose()?;
+        Some(run.map(|run| (options, run.outcome)).map_err(|error| Error::of_run("", &error)))
     };
     let mut runs = BTreeMap::new();
     let mut failed = 0;
     parallel_for_each(points.len(), jobs, stop, try_point, |index, run| {
+        let Some(run) = run else { return };
         failed += u64::from(run.as_ref().is_ok_and(|(_, outcome)| !outcome.violations.is_empty()));
         runs.insert(index, run);
         progress(Progress { done: runs.len() as u64, total: points.len() as u64, failed });

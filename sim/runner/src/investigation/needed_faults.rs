@@ -1,20 +1,19 @@
 //! Finds a few of a failing run's faults that suffice for its failure, by replaying it without the
 //! others. Unlike `shrink`, it changes nothing else, so the result describes the run that is reported.
 
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use host::internal::minimise::{Minimised, minimise};
 use seed::history::Trace;
 use seed::internal::FinalLoss;
-use seed::observe::RunObservers;
 use seed::outcome::{OutcomeWithEvidence, Violation};
 use seed::plan::Plan;
-use seed::registry::Registry;
-use seed::run::{Options, run_with_evidence};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::failed_at;
+use crate::parallel::{ShouldStopFn, run_until};
 use crate::session::Session;
 
 /// The work that all replays together may do, in polls; it takes a few seconds. A limit on work
@@ -40,12 +39,13 @@ pub struct NeededFaults {
     pub other_failing_node: Option<String>,
 }
 
-/// Returns `None` if the run did not fail, or is too long to replay.
+/// Returns `None` if the run did not fail, or is too long to replay. `stop` ends the search early.
 pub fn find_needed_faults(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
     run: &OutcomeWithEvidence,
+    stop: ShouldStopFn<'_>,
 ) -> Option<NeededFaults> {
     let outcome = &run.outcome;
     let violation = outcome.class.and(outcome.violations.first())?;
@@ -65,9 +65,11 @@ pub fn find_needed_faults(
         run.evidence.violation_kind.as_ref().map(|it| (it.code.clone(), it.place.clone()))
     };
     let deadline = Instant::now() + SEARCH_TIME_MAX;
+    // With other faults, a node may compute for ever.
+    let is_over = || Instant::now() >= deadline || stop();
     let mut other_failing_node = None;
     let mut fails_with = |indices: &[usize]| {
-        replays.next().filter(|_| Instant::now() < deadline)?;
+        replays.next()?;
         let exact = indices.iter().rev().map(|index| outcome.fired[*index].clone()).collect();
         let mut plan =
             Plan { drawn: Vec::new(), exact, ..options.plan.clone().unwrap_or_default() };
@@ -80,7 +82,7 @@ pub fn find_needed_faults(
                 .then_some(outcome.virtual_ns + SLACK_NS),
             ..options.clone()
         };
-        let replay = replay_until(deadline, scenario.clone(), session.registry, options)?;
+        let replay = run_until(scenario, session.registry, &options, &is_over).ok()??;
         let is_alike = replay.outcome.class == outcome.class && code_of(&replay) == code_of(run);
         let found =
             replay.outcome.violations.first().filter(|it| is_alike && it.check == violation.check);
@@ -94,22 +96,6 @@ pub fn find_needed_faults(
     let Minimised { items: mut indices, is_minimal } = minimise(&suspects, &mut fails_with);
     indices.reverse();
     Some(NeededFaults { indices, is_minimal, other_failing_node })
-}
-
-/// With other faults, a node may compute for ever. A run cannot be cancelled, so its thread is then
-/// left behind until the process exits.
-fn replay_until(
-    deadline: Instant,
-    scenario: Arc<Scenario>,
-    registry: &'static Registry,
-    options: Options,
-) -> Option<OutcomeWithEvidence> {
-    let (sender, result) = mpsc::channel();
-    let replay = move || {
-        _ = sender.send(run_with_evidence(&scenario, registry, &options, RunObservers::default()))
-    };
-    std::thread::Builder::new().spawn(replay).ok()?;
-    result.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()?.ok()
 }
 
 /// The node that a violation names first. Liveness checks and panics list no hosts.

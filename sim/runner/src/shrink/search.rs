@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use seed::internal::FinalLoss;
+use seed::internal::{Cancellation, FinalLoss};
 use seed::outcome::{FailureClass, Outcome, exit};
 use seed::plan::{ClientOpId, Plan, When};
 use seed::run::Options;
@@ -24,7 +24,7 @@ const FAILURE_TIME_SLACK_NS: u64 = 500_000_000;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ShrinkBudget {
-    /// No candidate starts after this time.
+    /// When the search ends, and cancels the candidates that are running.
     pub deadline: Instant,
     /// The maximum number of candidates.
     pub runs_max: u64,
@@ -132,7 +132,8 @@ impl Shrinker {
                 || session.registry.runs_unmodified_code(&scenario.cluster.node.0),
             observations: Mutex::default(),
         };
-        let smallest_case = runner.reproduce_failure(&exact_replay_case(options, outcome)).ok_or_else(|| {
+        let replay = exact_replay_case(options, outcome);
+        let smallest_case = runner.reproduce_failure(&replay, Cancellation::default()).ok_or_else(|| {
             let text = format!(
                 "cannot shrink seed {seed}: replaying its faults does not reproduce the failure; \
                  check its determinism with `verify`"
@@ -232,17 +233,19 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
 
     fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>> {
         let count = cases.len() as u64;
-        if self.budget.runs_max < count
-            || Instant::now() >= self.budget.deadline
-            || (self.should_stop)()
-        {
-            self.result_so_far.stopped_early = true;
-            return None;
+        let BudgetedShrinkJudge { runner, budget, should_stop, result_so_far, .. } = self;
+        let deadline = budget.deadline;
+        let is_over = || Instant::now() >= deadline || should_stop();
+        let mut results = None;
+        if budget.runs_max >= count && !is_over() {
+            budget.runs_max -= count;
+            result_so_far.runs += count;
+            let run = |i: usize| runner.reproduce_failure(&cases[i], Cancellation::when(&is_over));
+            // A cancelled candidate must not count as one that passes.
+            results = Some(parallel_map(cases.len(), cases.len(), run)).filter(|_| !is_over());
         }
-        self.budget.runs_max -= count;
-        self.result_so_far.runs += count;
-        let runner = &self.runner;
-        Some(parallel_map(cases.len(), cases.len(), |i| runner.reproduce_failure(&cases[i])))
+        result_so_far.stopped_early |= results.is_none();
+        results
     }
 
     fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {

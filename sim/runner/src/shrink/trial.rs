@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use host::unit::nanos;
 use seed::evidence::ViolationKind;
 use seed::history::Trace;
-use seed::internal::{FinalLoss, PROGRAM_EXIT_KIND};
+use seed::internal::{Cancellation, FinalLoss, PROGRAM_EXIT_KIND, try_run_until};
 use seed::observe::RunObservers;
 use seed::outcome::{OutcomeWithEvidence, Verdict};
 use seed::plan::{ClientOpId, When};
@@ -62,6 +62,7 @@ impl CandidateRunner {
         case: &ShrinkCase,
         trace: Trace,
         observers: RunObservers,
+        until: Cancellation<'_>,
     ) -> Option<OutcomeWithEvidence> {
         let mut plan = case.plan.clone();
         self.recorded_final_loss.record_in(&mut plan);
@@ -72,12 +73,16 @@ impl CandidateRunner {
             until: self.deadline_ns,
             ..self.base_options.clone()
         };
-        seed::run::run_with_evidence(&self.scenario, self.registry, &options, observers).ok()
+        try_run_until(&self.scenario, self.registry, &options, observers, None, until).ok()
     }
 
-    /// Runs the case; `None` unless it fails in the same way.
-    pub fn reproduce_failure(&self, case: &ShrinkCase) -> Option<FailingCase> {
-        self.run_candidate(case, self.has_programs)
+    /// Runs the case; `None` unless it fails in the same way before it is cancelled.
+    pub fn reproduce_failure(
+        &self,
+        case: &ShrinkCase,
+        until: Cancellation<'_>,
+    ) -> Option<FailingCase> {
+        self.run_candidate(case, self.has_programs, until)
     }
 
     /// Whether a plan can skip this operation of a failing case.
@@ -92,7 +97,7 @@ impl CandidateRunner {
             observations.activity_by_digest.get(&failing.digest).cloned()
         };
         if observed().is_none() {
-            self.run_candidate(&failing.case, true);
+            self.run_candidate(&failing.case, true, Cancellation::default());
         }
         observed().unwrap_or_default()
     }
@@ -103,13 +108,18 @@ impl CandidateRunner {
         observations.final_loss_by_digest.get(&failing.digest).cloned().unwrap_or_default()
     }
 
-    fn run_candidate(&self, case: &ShrinkCase, is_observed: bool) -> Option<FailingCase> {
+    fn run_candidate(
+        &self,
+        case: &ShrinkCase,
+        is_observed: bool,
+        until: Cancellation<'_>,
+    ) -> Option<FailingCase> {
         let clients = Arc::new(Mutex::new(ClientObserver::default()));
         let mut observers = RunObservers::default();
         if is_observed {
             observers.observer = Some(clients.clone());
         }
-        let run = self.run(case, Trace::Ops, observers)?;
+        let run = self.run(case, Trace::Ops, observers, until)?;
         let kind = program_failure(&run).cloned();
         let expected_kind = self.expected_program_failure.get_or_init(|| kind.clone());
         let outcome = run.outcome;
@@ -144,7 +154,9 @@ impl CandidateRunner {
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
     pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, When)> {
-        let Some(run) = self.run(case, Trace::Full, RunObservers::default()) else {
+        let Some(run) =
+            self.run(case, Trace::Full, RunObservers::default(), Cancellation::default())
+        else {
             return Vec::new();
         };
         let boot = nanos(self.scenario.head.boot);

@@ -89,7 +89,7 @@ async fn direct_mode_loop(
             now = now.saturating_add(turn.duration_ns);
             let mut world = shared.world();
             world.env.scheduler.advance_to(now);
-            needs_engine = world.needs_engine() || engine.is_over_poll_limit(&world);
+            needs_engine = world.needs_engine() || engine.must_end(&world);
             if metrics.num_tasks() > 1 || net.has_sockets() || now > first_fs_use_at {
                 break Some(turn.task);
             }

@@ -245,7 +245,7 @@ impl PerHostDispatcher {
     /// The engine if it has work, and otherwise a random ready task.
     fn pick_runner(&self) -> Option<Runner> {
         let world = self.run_handle.world();
-        if world.needs_engine() || self.engine.is_over_poll_limit(&world) {
+        if world.needs_engine() || self.engine.must_end(&world) {
             return Some(Runner::Engine);
         }
         CURRENT_RUN_QUEUE.with_borrow_mut(RunQueue::pop_random).map(|turn| Runner::Task(turn.task))

@@ -17,6 +17,12 @@ pub enum RunError {
     ThreadSpawn(io::Error),
     /// The simulator itself panicked, with this message if the payload is text.
     SimulatorPanic(Option<String>),
+    /// The caller has cancelled the run.
+    Cancelled {
+        /// False if the run's thread is still busy after the grace period. Nothing can interrupt a
+        /// task that never awaits, or a check that is reaching its conclusion.
+        is_joined: bool,
+    },
 }
 
 impl From<String> for RunError {
@@ -30,6 +36,7 @@ impl fmt::Display for RunError {
         match self {
             RunError::InvalidInput(why) => f.write_str(why),
             RunError::ThreadSpawn(error) => write!(f, "{THREAD_SPAWN_ERROR_PREFIX}: {error}"),
+            RunError::Cancelled { .. } => f.write_str("the run was cancelled"),
             RunError::SimulatorPanic(None) => f.write_str(SIMULATOR_PANIC_PREFIX),
             RunError::SimulatorPanic(Some(text)) => write!(f, "{SIMULATOR_PANIC_PREFIX}: {text}"),
         }

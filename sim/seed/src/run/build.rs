@@ -34,6 +34,7 @@ pub(super) fn build_world(
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);
     env.isolator.clone_from(&setup.isolator);
+    env.cancel_flag.clone_from(&setup.cancel_flag);
     let details = scenario.details();
     if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
         env.sites = SiteLog::recording(nodes, options.trace == Trace::Full);

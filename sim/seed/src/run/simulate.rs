@@ -10,7 +10,8 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::panic::resume_unwind;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 
 use host::backend::Attachment;
 use host::internal::invariants::SelfCheck;
@@ -22,6 +23,7 @@ use super::setup::{build_active_checks, build_run_setup, plan_faults};
 use super::verdict::{self, FinishedRun};
 use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
 use crate::Time;
+use crate::cancellation::Cancellation;
 use crate::check::FinalFault;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
@@ -45,13 +47,26 @@ pub fn try_run(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    mut observers: RunObservers,
+    observers: RunObservers,
     attachment: Option<Attachment>,
 ) -> Result<OutcomeWithEvidence, RunError> {
+    try_run_until(scenario, registry, options, observers, attachment, Cancellation::default())
+}
+
+/// Like [`try_run`], but ends with [`RunError::Cancelled`] if `cancellation` says so.
+pub fn try_run_until(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    mut observers: RunObservers,
+    attachment: Option<Attachment>,
+    cancellation: Cancellation<'_>,
+) -> Result<OutcomeWithEvidence, RunError> {
+    let runner = Runner { scenario, registry, cancellation };
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     observers.observer = observers.observer.map(ResumableObserver::wrap);
     let attach = |config| EngineConfig { observers, attachment, ..config };
-    let mut run = run_once(scenario, registry, options, attach)?;
+    let mut run = run_once(&runner, options, attach)?;
     let ends_at_first_write = !run.has_failed_setup;
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
@@ -59,7 +74,7 @@ pub fn try_run(
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         // One acknowledged write refutes that no client succeeds.
         let shorten = |config| EngineConfig { ends_at_first_write, ..config };
-        let mut fault_free = run_once(scenario, registry, &fault_free, shorten)?;
+        let mut fault_free = run_once(&runner, &fault_free, shorten)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             outcome.undecided.push("no client succeeded under this seed's faults".to_string());
             return Ok(run);
@@ -79,26 +94,31 @@ pub fn try_run(
     Ok(run)
 }
 
-fn run_once(
-    scenario: &Arc<Scenario>,
+/// What all runs for one verdict have in common.
+struct Runner<'a> {
+    scenario: &'a Arc<Scenario>,
     registry: &'static Registry,
+    cancellation: Cancellation<'a>,
+}
+
+fn run_once(
+    runner: &Runner<'_>,
     options: &Options,
     configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
 ) -> Result<OutcomeWithEvidence, RunError> {
-    simulate(scenario, registry, options, configure, move |scenario, options, run| {
-        let run_control = |control| run_control(scenario, registry, options, control);
-        verdict::build_outcome(scenario, options, run, run_control)
+    let registry = runner.registry;
+    simulate(runner, options, configure, move |scenario, options, run| {
+        let cancellation = Cancellation::following(run.world.env.cancel_flag.clone());
+        let runner = Runner { scenario, registry, cancellation };
+        verdict::build_outcome(scenario, options, run, |control| {
+            run_control(&runner, options, control)
+        })
     })
 }
 
 /// Runs a variation of the seed for its checks. It draws from the seed's own streams, and is not
 /// part of the digest. If it cannot run, the checks keep their conclusions.
-fn run_control(
-    scenario: &Arc<Scenario>,
-    registry: &'static Registry,
-    options: &Options,
-    control: ControlRun,
-) -> ControlResults {
+fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> ControlResults {
     let mut variant = Options {
         plan: options.plan.clone(),
         branch: options.branch,
@@ -129,7 +149,7 @@ fn run_control(
     let finish = |_: &Arc<Scenario>, _: &Options, run: FinishedRun| {
         Ok(run.history.control_results(&run.world))
     };
-    match simulate(scenario, registry, &variant, configure, finish) {
+    match simulate(runner, &variant, configure, finish) {
         // Without the control, a check might blame the user for a bug in the simulator.
         Err(RunError::SimulatorPanic(text)) => resume_unwind(Box::new(text.unwrap_or_default())),
         results => results.unwrap_or_default(),
@@ -137,13 +157,12 @@ fn run_control(
 }
 
 /// Runs a task on a copy of one host, and replies. If that run fails, the host runs the task itself.
-fn run_isolated(scenario: &Arc<Scenario>, registry: &'static Registry, request: IsolationRequest) {
+fn run_isolated(runner: &Runner<'_>, request: IsolationRequest) {
     let options = Options { plan: Some(Plan::default()), trace: Trace::Full, ..Options::seed(0) };
     let reply = request.reply.clone();
     let configure = |config| isolated::configure(config, request);
     let finish = |_: &Arc<Scenario>, _: &Options, run| Ok(isolated::is_unremarkable(&run));
-    let attempt =
-        run_attempt(scenario, registry, &options, MadsimFsState::Disabled, configure, finish);
+    let attempt = run_attempt(runner, &options, MadsimFsState::Disabled, configure, finish);
     _ = reply.send(matches!(attempt, Ok(Attempt::Finished(true))));
 }
 
@@ -164,8 +183,7 @@ enum Attempt<T> {
 
 /// Runs the seed, and starts it again if it turns out to use `madsim::fs`.
 fn simulate<T: Send + 'static>(
-    scenario: &Arc<Scenario>,
-    registry: &'static Registry,
+    runner: &Runner<'_>,
     options: &Options,
     configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String>
@@ -175,7 +193,7 @@ fn simulate<T: Send + 'static>(
 ) -> Result<T, RunError> {
     let mut madsim_fs = MadsimFsState::Disabled;
     loop {
-        match run_attempt(scenario, registry, options, madsim_fs, configure.clone(), finish)? {
+        match run_attempt(runner, options, madsim_fs, configure.clone(), finish)? {
             Attempt::Finished(result) => return Ok(result),
             Attempt::NeedsMadsimFs { first_use_at } => {
                 madsim_fs = MadsimFsState::Enabled { first_use_at }
@@ -186,13 +204,16 @@ fn simulate<T: Send + 'static>(
 
 /// Runs the seed on a new thread, and calls `finish` there, because the world cannot leave it.
 fn run_attempt<T: Send + 'static>(
-    scenario: &Arc<Scenario>,
-    registry: &'static Registry,
+    runner: &Runner<'_>,
     options: &Options,
     madsim_fs: MadsimFsState,
     configure: impl FnOnce(EngineConfig) -> EngineConfig,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
 ) -> Result<Attempt<T>, RunError> {
+    let &Runner { scenario, registry, ref cancellation } = runner;
+    if cancellation.poll() {
+        return Err(RunError::Cancelled { is_joined: true });
+    }
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let details = scenario.details();
@@ -213,7 +234,8 @@ fn run_attempt<T: Send + 'static>(
     let ends_requests = EndsRequests(requests.clone());
     let isolator =
         Some(Isolator { requests, fault_free_until: isolated::fault_free_until(&setup) });
-    let setup = configure(EngineConfig { first_branch_entry, isolator, ..setup });
+    let cancel_flag = cancellation.flag.clone();
+    let setup = configure(EngineConfig { first_branch_entry, isolator, cancel_flag, ..setup });
     install_panic_hook();
     let own_scenario = scenario.clone();
     let perturbed = options.perturbed && !registry.runs_unmodified_code(&scenario.cluster.node.0);
@@ -235,25 +257,34 @@ fn run_attempt<T: Send + 'static>(
                     plan,
                     madsim_fs,
                 );
+                // The checks would take their time to judge half a run.
+                if run.world.env.cancel_flag.is_set() {
+                    return Err(RunError::Cancelled { is_joined: true });
+                }
                 if let MadsimFsState::Requested { first_use_at } = run.world.madsim_usage.fs {
                     return Ok(Attempt::NeedsMadsimFs { first_use_at });
                 }
                 if let Some(why) = run.report.scenario_error {
-                    return Err(why);
+                    return Err(why.into());
                 }
-                finish(&scenario, &options, run).map(Attempt::Finished)
+                Ok(Attempt::Finished(finish(&scenario, &options, run)?))
             })
         })
         .map_err(RunError::ThreadSpawn)?;
-    while let Ok(Some(request)) = isolation_requests.recv() {
-        run_isolated(scenario, registry, request);
+    loop {
+        match cancellation.receive(&isolation_requests) {
+            Ok(Some(request)) => run_isolated(runner, request),
+            Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
+            Err(RecvTimeoutError::Timeout) => return Err(RunError::Cancelled { is_joined: false }),
+        }
     }
     let finished = thread.join().map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         RunError::SimulatorPanic(text.map(str::to_string))
     })?;
-    finished.map_err(RunError::InvalidInput)
+    // A verdict that was reached meanwhile may lack a control run.
+    if cancellation.flag.is_set() { Err(RunError::Cancelled { is_joined: true }) } else { finished }
 }
 
 fn run_on_this_thread(

@@ -17,6 +17,7 @@ use super::sites::{SiteLog, Visit};
 use super::stats::RunStats;
 use super::status::RunStopState;
 use crate::Time;
+use crate::cancellation::CancelFlag;
 use crate::digest::Digest;
 use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
@@ -39,6 +40,7 @@ pub(crate) struct Env {
     pub sites: SiteLog,
     pub stats: RunStats,
     pub termination: RunStopState,
+    pub cancel_flag: CancelFlag,
     pub digest: Digest,
     pub event_outbox: KernelEventOutbox,
     pub observer: OptionalObserver,
@@ -81,6 +83,7 @@ impl Env {
             observer: OptionalObserver::default(),
             attachment: None,
             isolator: None,
+            cancel_flag: CancelFlag::default(),
             scenario_names: ScenarioNames::default(),
             disk_model: PersistenceModel::Strict,
             memory_bytes_max: None,

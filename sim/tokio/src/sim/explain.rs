@@ -195,7 +195,7 @@ impl Test {
             run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
         files.finish(&mut shown)?;
         shown.evidence.notes.clone_from(&plain.evidence.notes);
-        let needed_faults = find_needed_faults(&self.session, scenario, options, &plain);
+        let needed_faults = find_needed_faults(&self.session, scenario, options, &plain, &|| false);
         let report = RunReport {
             needed_faults: needed_faults.as_ref(),
             evidence: &shown.evidence,

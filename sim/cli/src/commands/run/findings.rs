@@ -36,7 +36,7 @@ impl Findings {
             needed_faults: if is_explained {
                 None
             } else {
-                find_needed_faults(session, scenario, options, run)
+                find_needed_faults(session, scenario, options, run, &|| false)
             },
             detailed_trace: trace_in_detail(session, scenario, options, run),
         };

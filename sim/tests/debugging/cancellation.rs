@@ -1,0 +1,183 @@
+//! A cancelled run ends without a verdict, leaves nothing behind, and changes no other run. Each
+//! test cancels once it sees that the run is in its endless part.
+
+use std::fs;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Barrier, OnceLock};
+use std::time::Duration;
+
+use host::Host;
+use kernel::internal::{Cancellation, RunError, try_run_until};
+use kernel::investigation::find_needed_faults;
+use kernel::outcome::OutcomeWithEvidence;
+use kernel::registry::{NoParams, define_node};
+use kernel::run::{Options, leak};
+use kernel::scenario::Scenario;
+use kernel::session::Session;
+
+use super::project::Project;
+use crate::tank;
+
+/// Long enough for the busiest machine. After 30 s of CPU time the tracer would give up by itself.
+const GRACE: Duration = Duration::from_secs(25);
+const ENDLESS_LOOP: &str = "while :; do i=$((i + 1)); done";
+
+struct Subject {
+    project: Project,
+    session: Session,
+    scenario: Arc<Scenario>,
+}
+
+impl Subject {
+    /// `keys` must set `cluster`, whose commands can run `script` as `sh {here}/script`.
+    fn new(name: &str, session: Session, keys: &str, script: &str) -> Subject {
+        let project = Project::new(name);
+        project.write("script", script);
+        project.write("test.toml", &format!("title = 'test'\nprofile = 'ssd_lan'\n{keys}"));
+        let path = project.directory.join("test.toml");
+        let scenario = session.load_scenario(path.to_str().unwrap(), &[]).unwrap();
+        Subject { project, session, scenario }
+    }
+
+    fn of_programs(name: &str, keys: &str, script: &str) -> Subject {
+        let keys = format!(
+            "{keys}
+            duration = '3s'
+            workload = [{{ kind = 'program', count = 1, run = 'sleep 2' }}]
+            check.always = ['command_succeeds']"
+        );
+        Subject::new(name, Session::new(leak(tank::builtin_registry())), &keys, script)
+    }
+
+    fn of_node<F>(name: &str, node: fn(Host) -> F) -> Subject
+    where
+        F: Future<Output = io::Result<()>> + Send + 'static,
+    {
+        let mut registry = tank::builtin_registry();
+        let run = move |host, _: NoParams, _| node(host);
+        registry.nodes.push(define_node("subject", "Under test.", &[], &[], |_| Ok(()), run));
+        let keys = "duration = '24h'
+            cluster = { node = 'subject', hosts = 1 }
+            workload = [{ kind = 'program', count = 1, run = 'sleep 86000' }]
+            check.always = ['command_succeeds']";
+        Subject::new(name, Session::new(leak(registry)), keys, "")
+    }
+
+    fn run(&self, until: Cancellation<'_>) -> Result<OutcomeWithEvidence, RunError> {
+        let Subject { session, scenario, .. } = self;
+        try_run_until(
+            scenario,
+            session.registry,
+            &Options::seed(0),
+            Default::default(),
+            None,
+            until,
+        )
+    }
+
+    #[track_caller]
+    fn assert_joined_after_cancelling(&self, should_cancel: &dyn Fn() -> bool) {
+        let error = self.run(Cancellation::when(should_cancel).with_grace(GRACE)).err();
+        assert!(matches!(error, Some(RunError::Cancelled { is_joined: true })), "{error:?}");
+    }
+
+    /// The directory in /proc of a process that runs the script, and has computed for 50 ms. The
+    /// script's syscalls take far less.
+    fn computing_process(&self) -> Option<std::path::PathBuf> {
+        let threads = fs::read_dir("/proc/self/task").unwrap().flatten();
+        let children: String =
+            threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+        let script = self.project.directory.join("script");
+        children.split_whitespace().map(|pid| std::path::Path::new("/proc").join(pid)).find(
+            |process| {
+                let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
+                let user_ticks =
+                    read("stat").split(' ').nth(13).and_then(|it| it.parse::<u64>().ok());
+                read("cmdline").contains(script.to_str().unwrap()) && user_ticks >= Some(5)
+            },
+        )
+    }
+}
+
+#[test]
+fn program_that_computes_for_ever_is_killed_and_reaped() {
+    let cluster = "cluster = { hosts = 1, program = 'sh {here}/script' }";
+    let subject = Subject::of_programs("cancel_program", cluster, ENDLESS_LOOP);
+    let process = OnceLock::new();
+    subject.assert_joined_after_cancelling(&|| {
+        subject.computing_process().is_some_and(|it| process.set(it).is_ok())
+    });
+    // A zombie would still be listed.
+    assert!(!process.get().unwrap().exists());
+}
+
+#[test]
+fn cancelled_init_does_not_change_later_runs() {
+    let cluster =
+        "cluster = { hosts = 1, program = 'sleep 999', config.init = 'sh {here}/script' }";
+    let script = "i=0; while [ $i -lt 400000 ]; do i=$((i + 1)); done";
+    let subject = Subject::of_programs("cancel_init", cluster, script);
+    subject.assert_joined_after_cancelling(&|| subject.computing_process().is_some());
+    let digest = subject.run(Cancellation::when(&|| false)).unwrap().outcome.digest;
+    let path = subject.project.directory.join("test.toml");
+    assert_eq!(
+        subject.project.run(&format!("run {} --format json", path.display())).json()["digest"],
+        digest
+    );
+}
+
+#[test]
+fn busy_node_is_dropped_with_its_run() {
+    static POLLS: AtomicU64 = AtomicU64::new(0);
+    static IS_DROPPED: AtomicBool = AtomicBool::new(false);
+    struct State;
+    impl Drop for State {
+        fn drop(&mut self) {
+            IS_DROPPED.store(true, SeqCst);
+        }
+    }
+    let subject = Subject::of_node("cancel_node", |host| async move {
+        let _state = State;
+        loop {
+            POLLS.fetch_add(1, SeqCst);
+            host.clock().sleep(Duration::from_micros(10)).await;
+        }
+    });
+    subject.assert_joined_after_cancelling(&|| true);
+    assert_eq!(POLLS.load(SeqCst), 0, "a run that is cancelled already does not start");
+    subject.assert_joined_after_cancelling(&|| POLLS.load(SeqCst) > 1_000);
+    assert!(IS_DROPPED.load(SeqCst));
+}
+
+#[test]
+fn task_that_never_awaits_does_not_hold_back_the_caller() {
+    static IS_STUCK: AtomicBool = AtomicBool::new(false);
+    static RELEASE: Barrier = Barrier::new(2);
+    let subject = Subject::of_node("cancel_stuck", |_| async {
+        IS_STUCK.store(true, SeqCst);
+        RELEASE.wait();
+        Ok(())
+    });
+    let is_stuck = || IS_STUCK.load(SeqCst);
+    let error = subject.run(Cancellation::when(&is_stuck).with_grace(Duration::ZERO)).err();
+    assert!(matches!(error, Some(RunError::Cancelled { is_joined: false })), "{error:?}");
+    RELEASE.wait();
+}
+
+/// Only the crash keeps n2 from its endless loop.
+#[test]
+fn replay_that_never_ends_does_not_hold_back_the_report() {
+    let keys = "cluster = { hosts = 2, program = 'sh {here}/script {id}' }
+        fault = [{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }]";
+    let script =
+        format!("mkdir lock || exit 1\nsleep 1.8\n[ $1 = 1 ] || {ENDLESS_LOOP}\nsleep 999");
+    let subject = Subject::of_programs("cancel_replay", keys, &script);
+    let run = subject.run(Cancellation::default()).unwrap();
+    let Subject { session, scenario, .. } = &subject;
+    let is_looping = || subject.computing_process().is_some();
+    let needed =
+        find_needed_faults(session, scenario, &Options::seed(0), &run, &is_looping).unwrap();
+    // The replay has not shown that the failure needs the crash.
+    assert_eq!((needed.indices, needed.is_minimal), (vec![0], false));
+}
