@@ -6,14 +6,15 @@
 //! heal does not bring that address back. Built-in nodes connect by name, and see only the crash.
 
 use seed::fault::Fault;
+use seed::internal::{Facility, FaultProperties};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "Kills the process, and restarts it after `lasts` with another IP address.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::Names);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.crash_and_change_address(h), |c, h| c.boot(h))
-        .acting_on_names()
 }

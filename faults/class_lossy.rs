@@ -13,6 +13,7 @@
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 
 use crate::per_target_fault;
 
@@ -30,6 +31,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     Drops messages of one class between the selected hosts and the others for `lasts`. Nodes name \
     their classes. The store uses heartbeat, vote, append, raft, answer, hello, snapshot and \
     client.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::MessageClasses);
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -28,6 +29,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Rounds the host's clocks down to multiples of `step` for `lasts`. Its timers fire only at \
     those multiples.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: ClockCoarseParams) -> impl Fault {
     let detail = format!(", steps of {}", show_duration(p.step));

@@ -11,6 +11,7 @@
 
 use host::unit::{Ratio, show_ratio};
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -28,6 +29,7 @@ host::settings! {
 }
 
 pub const FAULT_DESCRIPTION: &str = "The host's clocks run fast or slow by `by` for `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: ClockDriftParams) -> impl Fault {
     let detail = format!(", {} {}", show_ratio(p.by), p.direction.word());

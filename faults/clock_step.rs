@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
+use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -31,6 +32,8 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     The host's wall clock jumps by `by`, and jumps back after `lasts`. The monotonic clock is \
     unaffected.";
+pub const PROPERTIES: FaultProperties =
+    FaultProperties::of(Onset::Ambient).acting_on(Facility::WallClock);
 
 pub fn make_fault(p: ClockStepParams) -> impl Fault {
     let detail = format!(", {} {}", show_duration(p.by), p.direction.word());

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::join_host_names;
 
@@ -30,6 +31,8 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     For `lasts`, the host's wall clock alternately jumps forwards by `by` and back, once every \
     `period`. The monotonic clock is unaffected.";
+pub const PROPERTIES: FaultProperties =
+    FaultProperties::of(Onset::Ambient).acting_on(Facility::WallClock);
 
 pub fn make_fault(p: ClockStrobeParams) -> impl Fault {
     p

@@ -12,6 +12,7 @@
 //! host whose clocks count the suspended time.
 
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -29,6 +30,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Stops the host's clocks for `lasts`, and by default its process too. Afterwards the clocks \
     stay behind by that time.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: ClockSuspendedParams) -> impl Fault {
     let stops = p.process == ProcessDuringSuspend::Paused;

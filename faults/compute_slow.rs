@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -24,6 +25,8 @@ host::settings! {
 
 pub const FAULT_DESCRIPTION: &str =
     "Makes programs compute for 1 us to `longest` before each syscall, during `lasts`.";
+pub const PROPERTIES: FaultProperties =
+    FaultProperties::of(Onset::Ambient).acting_on(Facility::Threads);
 
 pub fn make_fault(p: ComputeSlowParams) -> impl Fault {
     let detail = format!(", up to {} per syscall", show_duration(p.longest));

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{Direction, FaultTargets, LinkPeers, LinkSides};
 
@@ -44,6 +45,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Resets a fraction of the connections between the selected hosts and the others, once or \
     repeatedly for `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::ConnectionReset);
 
 pub fn make_fault(p: ConnectionResetParams) -> impl Fault {
     p

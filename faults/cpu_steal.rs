@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -31,6 +32,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Steals a fraction of the host's CPU time, in quanta, for `lasts`. Its threads run late. Its \
     clocks, disk and links are unaffected.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: CpuStealParams) -> impl Fault {
     let detail = format!(", {} in quanta of {}", show_ratio(p.share), show_duration(p.quantum));

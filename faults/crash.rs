@@ -8,12 +8,14 @@
 //! See `pause` for a process that hangs, and `power_loss` for the loss of unsynced data.
 
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
 pub const FAULT_DESCRIPTION: &str = "\
     Kills the process and restarts it after `lasts`. The page cache survives.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Crash).outage();
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.crash(h), |c, h| c.boot(h))

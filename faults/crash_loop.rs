@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::join_host_names;
 
@@ -29,6 +30,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Crashes the process repeatedly for `lasts`. It restarts `down` after each crash, and crashes \
     again after a random time of up to `up`. The page cache survives.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Crash);
 
 pub fn make_fault(p: CrashLoopParams) -> impl Fault {
     p

@@ -16,6 +16,7 @@ use std::time::Duration;
 use host::settings::Text;
 use host::unit::nanos;
 use seed::fault::{Fault, IoFaultKind};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::io_fault;
 
@@ -36,6 +37,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     For `lasts`, the host's disk alternates between normal speed and episodes in which it is many \
     times slower.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: DiskFailSlowParams) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));

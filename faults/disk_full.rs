@@ -12,6 +12,7 @@
 
 use host::unit::{Size, show_size};
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -28,6 +29,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Limits the free space on the host's disk to `leaves` for `lasts`. Writes that need more fail \
     and write nothing. Removing files frees space.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::FailedWrite);
 
 pub fn make_fault(p: DiskFullParams) -> impl Fault {
     let detail = format!(", {} left", show_size(p.leaves));

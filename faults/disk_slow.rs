@@ -9,6 +9,7 @@
 //! This fault causes no I/O errors. See `disk_stall` for a device that stops responding.
 
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -21,6 +22,7 @@ host::settings! {
 }
 
 pub const FAULT_DESCRIPTION: &str = "The host's device is `factor` times slower for `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: DiskSlowParams) -> impl Fault {
     let detail = format!(", {} times slower", p.factor);

@@ -8,12 +8,14 @@
 //! See `disk_slow` for a slow device, and `disk_full` for a full one.
 
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "The host's device makes no progress for `lasts`, then catches up; nothing is lost.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::DiskStall);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.stall_disk(h), |c, h| c.unstall_disk(h))

@@ -5,6 +5,7 @@
 
 use host::internal::services::DnsFault;
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -20,6 +21,7 @@ host::settings! {
 }
 
 pub const FAULT_DESCRIPTION: &str = "Fails the DNS queries of the host's programs during `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::Names);
 
 pub fn make_fault(p: DnsErrorParams) -> impl Fault {
     let (fault, detail) = match p.response {
@@ -30,5 +32,4 @@ pub fn make_fault(p: DnsErrorParams) -> impl Fault {
     let begin = move |c: &mut FaultControl<'_>, h| c.begin_dns_fault(h, fault);
     per_target_fault(SelectedHosts, detail, begin, |c, h| c.end_dns_fault(h))
         .with_end_event("dns_error")
-        .acting_on_names()
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use host::internal::services::DnsFault;
 use host::unit::show_duration;
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -21,11 +22,11 @@ host::settings! {
 
 pub const FAULT_DESCRIPTION: &str =
     "Delays the DNS responses to the host's programs by `adds`, during `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::Names);
 
 pub fn make_fault(p: DnsSlowParams) -> impl Fault {
     let detail = format!(", by {}", show_duration(p.adds));
     let begin = move |c: &mut FaultControl<'_>, h| c.begin_dns_fault(h, DnsFault::Delay(p.adds));
     per_target_fault(SelectedHosts, detail, begin, |c, h| c.end_dns_fault(h))
         .with_end_event("dns_slow")
-        .acting_on_names()
 }

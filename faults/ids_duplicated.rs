@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
 use seed::fault::Fault;
+use seed::internal::{Facility, FaultProperties};
 use seed::workload::RetryOverride;
 
 use crate::retry_storm::ClientRetryFault;
@@ -37,6 +38,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     For `lasts`, a random fraction of the clients sends every request twice with the same request \
     ID. The copy is sent `after` the original, to the same node or another.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::BuiltInClients);
 
 pub fn make_fault(p: IdsDuplicatedParams) -> impl Fault {
     let elsewhere = p.to == DuplicateRecipient::OtherNode;

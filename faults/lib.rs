@@ -33,20 +33,25 @@ use std::sync::Arc;
 use host::Rng;
 use host::settings::Text;
 use seed::fault::{DamageOnset, Fault, FaultControl};
-use seed::internal::IoEffect;
+use seed::internal::{FaultProperties, IoEffect};
 use seed::plan::HostGroups;
 use seed::registry::{Definition, define_fault};
 
-/// Declares and registers the fault modules. Each has a description (`FAULT_DESCRIPTION`) and a
-/// constructor (`make_fault`). `cargo fmt` only finds modules inside a macro with this name and
-/// shape.
+/// Declares and registers the fault modules. Each has a description (`FAULT_DESCRIPTION`), a
+/// constructor (`make_fault`), and optionally `PROPERTIES`. `cargo fmt` only finds modules inside a
+/// macro with this name and shape.
 macro_rules! cfg_if {
     (if #[cfg(all())] { $(mod $word:ident;)* }) => {
         $(mod $word;)*
 
         /// Returns the registry entries of all built-in faults.
         pub fn words() -> Vec<Definition<Arc<dyn Fault>>> {
-            vec![$(define_fault(stringify!($word), $word::FAULT_DESCRIPTION, $word::make_fault)),*]
+            const PROPERTIES: FaultProperties = FaultProperties::NONE;
+            vec![$({
+                // The module's own `PROPERTIES` hide the default.
+                use $word::*;
+                define_fault(stringify!($word), FAULT_DESCRIPTION, make_fault).with_properties(PROPERTIES)
+            }),*]
         }
     };
 }
@@ -171,7 +176,6 @@ struct PerTargetFault<P: FaultTargets> {
     /// The fault kind for the `fault_over` event. Set if no other event shows that the fault has
     /// ended.
     end_event_kind: Option<&'static str>,
-    acts_on_names: bool,
 }
 
 fn per_target_fault<P: FaultTargets, R: InjectResult>(
@@ -188,7 +192,6 @@ fn per_target_fault<P: FaultTargets, R: InjectResult>(
         inject,
         undo: Box::new(undo),
         end_event_kind: None,
-        acts_on_names: false,
     }
 }
 
@@ -216,20 +219,12 @@ fn io_fault(
 }
 
 impl<P: FaultTargets> PerTargetFault<P> {
-    fn acting_on_names(self) -> PerTargetFault<P> {
-        PerTargetFault { acts_on_names: true, ..self }
-    }
-
     fn with_end_event(self, kind: &'static str) -> PerTargetFault<P> {
         PerTargetFault { end_event_kind: Some(kind), ..self }
     }
 }
 
 impl<P: FaultTargets> Fault for PerTargetFault<P> {
-    fn acts_on_names(&self) -> bool {
-        self.acts_on_names
-    }
-
     fn begin(&self, control: &mut FaultControl<'_>, hosts: &[usize]) -> String {
         let targets = self.targets.resolve(control, hosts);
         let injected: Vec<bool> =

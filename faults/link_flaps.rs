@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::FaultTargets;
 
@@ -29,6 +30,7 @@ crate::link_settings! {
 
 pub const FAULT_DESCRIPTION: &str =
     "The links between the selected hosts and the others repeatedly go down and up for `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Partition);
 
 pub fn make_fault(p: Params) -> impl Fault {
     p

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{Rate, nanos, show_duration, show_rate};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::per_target_fault;
 
@@ -29,6 +30,7 @@ crate::link_settings! {
 
 pub const FAULT_DESCRIPTION: &str = "\
     Delays messages between the selected hosts and the others for `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: Params) -> impl Fault {
     let limit = match p.bandwidth {

@@ -12,6 +12,7 @@
 //! "Toward a generic fault tolerance technique for partial network partitioning" (OSDI 2020).
 
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{FaultTargets, join_host_names, link_partition_fault, shuffle};
@@ -19,6 +20,7 @@ use crate::{FaultTargets, join_host_names, link_partition_fault, shuffle};
 pub const FAULT_DESCRIPTION: &str = "\
     Splits the unselected nodes into two halves for `lasts`. Both halves reach the selected hosts, \
     but not each other.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Partition);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     link_partition_fault(BridgePartition)

@@ -12,6 +12,7 @@
 //! share a host. The topologies follow Jepsen's partitioner and madsim's `clog`.
 
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 use seed::plan::HostGroups;
 
 use crate::{Direction, FaultTargets, LinkPeers, LinkSides, link_partition_fault};
@@ -32,6 +33,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Partitions the selected hosts from all other nodes for `lasts`. `direction` makes the \
     partition one-way.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Partition);
 
 pub fn make_fault(p: NetworkPartitionParams) -> impl Fault {
     link_partition_fault(p)

@@ -11,6 +11,7 @@
 //! Source: Jepsen's `majorities-ring`.
 
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{FaultTargets, link_partition_fault, shuffle};
@@ -18,6 +19,7 @@ use crate::{FaultTargets, link_partition_fault, shuffle};
 pub const FAULT_DESCRIPTION: &str = "\
     Arranges all nodes in a ring for `lasts`, in which each reaches only its neighbours. Every \
     node sees a majority, and no two see the same one.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Partition);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     link_partition_fault(RingPartition)

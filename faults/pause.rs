@@ -8,12 +8,14 @@
 //! See `clock_suspended` for a pause that also stops the clocks.
 
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "Pauses the process for `lasts`. Its connections stay open and its disk keeps working.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Pause);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.pause(h), |c, h| c.resume(h))

@@ -10,12 +10,14 @@
 //! data.
 
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "The host loses power for `lasts`. Unsynced writes are randomly lost, kept or torn.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::PowerLoss).outage();
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     per_target_fault(SelectedHosts, "", |c, h| c.power_loss(h), |c, h| c.boot(h))

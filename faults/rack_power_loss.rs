@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::join_host_names;
 
@@ -32,6 +33,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     The selected hosts lose power within `spread` of each other. Each restarts after a random time \
     of up to `back`, and at the latest after `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::PowerLoss);
 
 pub fn make_fault(p: RackPowerLossParams) -> impl Fault {
     p

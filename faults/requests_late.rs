@@ -10,6 +10,7 @@
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 
 use crate::per_target_fault;
 
@@ -27,6 +28,7 @@ pub const FAULT_DESCRIPTION: &str = "\
     Holds requests of one class for `lasts`, and resets their connections. They arrive when the \
     fault ends, even if their sender has restarted. Brokers send control and replica_fetch. With \
     `others = \"clients\"`, use client for the store, or produce, group or offsets for the broker.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::MessageClasses);
 
 pub fn make_fault(p: Params) -> impl Fault {
     let sides = p.sides();

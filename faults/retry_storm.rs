@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 use seed::workload::RetryOverride;
 
 /// A fault that sets a retry hint on a random fraction of the clients.
@@ -56,6 +57,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     For `lasts`, a random fraction of the clients waits at most `within` for a response and then \
     retries immediately.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::BuiltInClients);
 
 pub fn make_fault(p: RetryStormParams) -> impl Fault {
     let requested_behaviour = RetryOverride::Hurry { within: p.within };

@@ -9,6 +9,7 @@
 //! To model a supervisor that kills the process after a timeout, add a `crash`.
 
 use seed::fault::{Fault, FaultControl, NodeSettingOverrides};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -23,6 +24,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Stops the node gracefully and restarts it after `lasts`, or as soon as it exits if that takes \
     longer.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Stop).outage();
 
 pub fn make_fault(p: StopFaultParams) -> impl Fault {
     let detail = p.set.timeline_suffix();

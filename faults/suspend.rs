@@ -13,6 +13,7 @@
 //! CLOCK_MONOTONIC, which timers use, does not.
 
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 use seed::plan::HostGroups;
 use seed::registry::NoParams;
 
@@ -21,6 +22,7 @@ use crate::{Direction, FaultTargets, LinkPeers, LinkSides, join_host_names};
 pub const FAULT_DESCRIPTION: &str = "\
     Suspends the host for `lasts`. Nothing runs, the host is unreachable and its timers stop, but \
     its clocks keep running. For programs, only `CLOCK_MONOTONIC` and its timers stop.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Pause);
 
 pub fn make_fault(_: NoParams) -> impl Fault {
     SuspendFault

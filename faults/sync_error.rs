@@ -20,6 +20,7 @@
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::{Fault, IoFaultKind};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{format_of_path_phrase, io_fault};
 
@@ -42,6 +43,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Fails a fraction of the host's fsyncs for `lasts`. `after` selects what happens to the \
     unsynced data.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::FailedFsync);
 
 pub fn make_fault(p: SyncErrorParams) -> impl Fault {
     let detail = format!(

@@ -11,6 +11,7 @@
 
 use host::settings::Text;
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties};
 
 host::settings! {
     /// The parameters of `task_panic`.
@@ -23,6 +24,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     Makes the task named `task`, or a random one, panic at its next poll. If the node exits as a \
     result, it restarts after 100 ms.";
+pub const PROPERTIES: FaultProperties = FaultProperties::NONE.acting_on(Facility::Tasks);
 
 pub fn make_fault(p: TaskPanicParams) -> impl Fault {
     p

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -29,6 +30,8 @@ host::settings! {
 
 pub const FAULT_DESCRIPTION: &str =
     "Holds the threads of programs at random syscalls, each for 1 ms to `longest`, during `lasts`.";
+pub const PROPERTIES: FaultProperties =
+    FaultProperties::of(Onset::Ambient).acting_on(Facility::Threads);
 
 pub fn make_fault(p: ThreadHoldsParams) -> impl Fault {
     let detail =

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -26,6 +27,7 @@ host::settings! {
 
 pub const FAULT_DESCRIPTION: &str =
     "For `lasts`, each timer that the host sets fires late by a random time of up to `by`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 
 pub fn make_fault(p: TimersLateParams) -> impl Fault {
     let detail = format!(", by up to {}", show_duration(p.by));

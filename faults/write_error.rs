@@ -9,12 +9,14 @@
 
 use host::unit::show_ratio;
 use seed::fault::{Fault, IoFaultKind};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::read_error::IoErrorParams;
 use crate::{format_of_path_phrase, io_fault};
 
 pub const FAULT_DESCRIPTION: &str =
     "Fails a fraction of the host's writes for `lasts`. A failed write changes nothing.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::FailedWrite);
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
     let detail = format!(", {} of writes{}", show_ratio(p.share), format_of_path_phrase(&p.under));

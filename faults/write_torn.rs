@@ -15,6 +15,7 @@
 
 use host::unit::Ratio;
 use seed::fault::{Fault, FaultControl};
+use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 
@@ -36,6 +37,7 @@ host::settings! {
 pub const FAULT_DESCRIPTION: &str = "\
     The host loses power while writing. Each unsynced sector is written, missing or garbage. Power \
     returns after `lasts`.";
+pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::TornWrite);
 
 pub fn make_fault(p: WriteTornParams) -> impl Fault {
     let sector = if p.sector == SectorSize::Bytes4096 { 4096 } else { 512 };

@@ -25,8 +25,8 @@ pub enum Scope {
 }
 
 impl Scope {
-    fn includes(self, topic: Topic, name: &str) -> bool {
-        self == Scope::All || programs::support(topic, name) != Support::No
+    fn includes(self, session: &Session, topic: Topic, name: &str) -> bool {
+        self == Scope::All || programs::support(session.registry, topic, name) != Support::No
     }
 
     fn includes_scenario(self, session: &Session, name: &str) -> bool {
@@ -45,7 +45,7 @@ impl Scope {
 
 fn swarms_by_node(session: &Session, scope: Scope) -> BTreeMap<String, Vec<String>> {
     let mut swarms = session.library.swarms_by_node().unwrap_or_default();
-    swarms.retain(|node, _| scope.includes(Topic::Node, node));
+    swarms.retain(|node, _| scope.includes(session, Topic::Node, node));
     swarms
 }
 
@@ -53,8 +53,9 @@ fn swarms_by_node(session: &Session, scope: Scope) -> BTreeMap<String, Vec<Strin
 fn event_groups(session: &Session, scope: Scope) -> Vec<(Vec<&'static str>, Vec<&'static str>)> {
     let mut groups: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     for (mut emitters, events) in trigger_event_groups(session.registry) {
-        emitters
-            .retain(|it| session.registry.node(it).is_none() || scope.includes(Topic::Node, it));
+        emitters.retain(|it| {
+            session.registry.node(it).is_none() || scope.includes(session, Topic::Node, it)
+        });
         match groups.iter_mut().find(|(known, _)| *known == emitters) {
             Some((_, known)) => known.extend(events),
             None if emitters.is_empty() => {}
@@ -72,7 +73,7 @@ fn list_sections(session: &Session, scope: Scope) -> [ListSection; 10] {
         names.into_iter().map(|name| (name.clone(), title(&name))).collect()
     };
     let to_owned = |topic, all: &mut dyn Iterator<Item = (&str, &str)>| {
-        let all = all.filter(|(word, _)| scope.includes(topic, word));
+        let all = all.filter(|(word, _)| scope.includes(session, topic, word));
         all.map(|(word, about)| (word.to_string(), about.to_string())).collect()
     };
     // Several nodes may have the same injected bug.

@@ -12,7 +12,7 @@ use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
 use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
-use seed::internal::{Cancellation, RunError, format_seconds, try_run_until};
+use seed::internal::{Cancellation, Onset, RunError, format_seconds, try_run_until};
 use seed::observe::RunObservers;
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
@@ -90,8 +90,9 @@ pub fn add_power_loss_note(
     if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
+    let fails_fsync = |kind| session.registry.fault_properties(kind).onset == Onset::FailedFsync;
     let had_failed_fsync =
-        run.outcome.faults.iter().any(|it| it.kind == "sync_error" && it.effects > 0);
+        run.outcome.faults.iter().any(|it| fails_fsync(&it.kind) && it.effects > 0);
     if has_linux_files && had_failed_fsync {
         let text = "an fsync failed in this run. Linux then marks its pages clean: they can be read, also after a \
                     restart of the process, but no later fsync writes them. Recovery has to write that data again";

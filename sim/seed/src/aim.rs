@@ -15,7 +15,9 @@ use host::unit::{Ratio, parse_ratio};
 
 use crate::Time;
 use crate::draw::{RandomStreams, hash_pair};
+use crate::fault::properties::Onset;
 use crate::plan::{DrawnFault, FaultEntry, Selector, Swarm, Timing};
+use crate::registry::Registry;
 use crate::site::SiteId;
 use crate::trigger::TriggerSource;
 
@@ -67,6 +69,7 @@ impl Aim {
     /// `first_entry` in the run's plan.
     pub(crate) fn draw(
         &self,
+        registry: &Registry,
         entries: &[&FaultEntry],
         swarm: &Swarm,
         streams: &RandomStreams,
@@ -81,7 +84,7 @@ impl Aim {
                 let entry = choose_entry(entries, &fault.kind, &mut rng)?;
                 let origin = (AIMED_ORIGIN + position, hash_pair(step.key, 0) >> 32);
                 let follows = (index > 0).then_some(leading_entry);
-                drawn.push(fault.draw(entry, swarm, follows, origin, &mut rng));
+                drawn.push(fault.draw(registry, entry, swarm, follows, origin, &mut rng));
             }
         }
         Ok(drawn)
@@ -149,6 +152,7 @@ fn choose_entry<'a>(
 impl AimedFault {
     fn draw(
         &self,
+        registry: &Registry,
         entry: &FaultEntry,
         swarm: &Swarm,
         follows: Option<usize>,
@@ -161,7 +165,7 @@ impl AimedFault {
         let longest_delay_ns = DELAY_MIN_NS << rng.between(1, DELAY_DOUBLINGS_MAX);
         let delay_ns = rng.between(longest_delay_ns / 2, longest_delay_ns);
         let mut after = if rng.below(4) == 0 { delay_ns } else { 0 };
-        if self.kind == "sync_error" {
+        if registry.fault_properties(&self.kind).onset == Onset::FailedFsync {
             // The entry's share of many fsyncs becomes this one fsync.
             params.insert("share".into(), "100%".into());
             lasts = SYNC_ERROR_NS;

@@ -10,6 +10,7 @@ mod hosts;
 mod links;
 mod messages;
 mod names;
+pub(crate) mod properties;
 mod unmapped;
 
 pub use changes::NodeSettingOverrides;
@@ -28,12 +29,6 @@ pub trait Fault: Send + Sync {
     /// The default host selector, used if the scenario gives none. `None` means `one`.
     fn usually_on(&self) -> Option<&'static str> {
         None
-    }
-
-    /// Whether it acts on lookups or addresses. Programs then resolve other hosts only through DNS.
-    #[doc(hidden)]
-    fn acts_on_names(&self) -> bool {
-        false
     }
 }
 

@@ -8,6 +8,7 @@ use std::any::Any;
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
 pub use crate::escape::report_escape;
+pub use crate::fault::properties::{Facility, FaultProperties, Onset};
 pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
 pub use crate::panics::{

@@ -17,6 +17,7 @@ use crate::check::Check;
 pub use crate::check::PropertyKind;
 use crate::event::{ClientEvent, KernelEvent};
 use crate::fault::Fault;
+use crate::fault::properties::FaultProperties;
 use crate::readiness::ReadinessCondition;
 use crate::workload::Workload;
 use crate::world::DiskEvent;
@@ -60,6 +61,7 @@ pub struct Definition<T> {
     pub(crate) service: Option<ServiceFn>,
     validate_values: fn(&Params) -> ResultOrParamError<()>,
     is_unmodified_code: bool,
+    fault_properties: FaultProperties,
     factory: Factory<T>,
     host_count_validator: Option<HostCountValidator>,
 }
@@ -91,6 +93,7 @@ impl<T> Definition<T> {
             service: None,
             validate_values: |params| parse_settings::<C>(params).map(drop),
             is_unmodified_code: false,
+            fault_properties: FaultProperties::NONE,
             factory,
             host_count_validator: fits,
         }
@@ -182,6 +185,14 @@ impl<T> Definition<T> {
     /// Sets the default `duration_jitter` for scenarios that use this node.
     pub fn with_default_duration_jitter(self, jitter: &'static str) -> Definition<T> {
         Definition { default_duration_jitter: Some(jitter), ..self }
+    }
+}
+
+impl Definition<Arc<dyn Fault>> {
+    /// Declares the fault's properties.
+    #[doc(hidden)]
+    pub fn with_properties(self, fault_properties: FaultProperties) -> Self {
+        Definition { fault_properties, ..self }
     }
 }
 
@@ -370,6 +381,12 @@ impl Registry {
     /// Looks up a fault by name.
     pub fn fault(&self, name: &str) -> Option<&Definition<Arc<dyn Fault>>> {
         self.faults.iter().find(|w| w.word == name)
+    }
+
+    /// What the fault of this name declares about itself.
+    #[doc(hidden)]
+    pub fn fault_properties(&self, name: &str) -> FaultProperties {
+        self.fault(name).map_or(FaultProperties::NONE, |fault| fault.fault_properties)
     }
 
     /// Looks up a check by name.

@@ -1,6 +1,9 @@
-//! Which names apply to unmodified programs. The registry cannot say: a check runs with any node,
-//! and merely compares nothing without the events that it needs. `sim/tests/programs/listed.rs`
-//! compares these lists with a run of programs under every check.
+//! Which names apply to unmodified programs. Only faults declare that: a check runs with any
+//! node, and merely compares nothing without the events that it needs.
+//! `sim/tests/programs/listed.rs` compares these lists with a run of programs under every check.
+
+use kernel::internal::Facility;
+use kernel::registry::Registry;
 
 use super::entry::Topic;
 
@@ -8,18 +11,6 @@ use super::entry::Topic;
 pub(crate) const NODE: &str = "program";
 
 const WORKLOADS: &[&str] = &["antithesis", "final_command", "program", "setup", "wire_put"];
-
-/// Faults act on hosts, so all others apply.
-const FAULTS_OF_RUST_NODES: &[&str] = &[
-    // A program's messages have no classes.
-    "class_lossy",
-    "requests_late",
-    // Only the clients of the store and the broker obey these.
-    "ids_duplicated",
-    "retry_storm",
-    // A program has threads, not tasks.
-    "task_panic",
-];
 
 #[rustfmt::skip]
 const CHECKS: &[&str] = &[
@@ -56,10 +47,13 @@ pub(crate) enum Support {
     No,
 }
 
-pub(crate) fn support(topic: Topic, name: &str) -> Support {
+pub(crate) fn support(registry: &Registry, topic: Topic, name: &str) -> Support {
     let applies = match topic {
         Topic::Node => name == NODE,
-        Topic::Fault => !FAULTS_OF_RUST_NODES.contains(&name),
+        Topic::Fault => !matches!(
+            registry.fault_properties(name).acts_on,
+            Some(Facility::Tasks | Facility::MessageClasses | Facility::BuiltInClients)
+        ),
         Topic::Workload | Topic::Check | Topic::Metric if NEEDING_ROLES.contains(&name) => {
             return Support::WithRoles;
         }

@@ -36,8 +36,14 @@ fn settings(fields: &[SettingField]) -> Part {
 }
 
 /// Creates an entry that says whether it applies to programs, where that is the exception.
-fn entry_with_support(topic: Topic, kind: &str, name: &str, about: &str) -> Entry {
-    let support = match programs::support(topic, name) {
+fn entry_with_support(
+    registry: &Registry,
+    topic: Topic,
+    kind: &str,
+    name: &str,
+    about: &str,
+) -> Entry {
+    let support = match programs::support(registry, topic, name) {
         Support::Yes if topic != Topic::Fault => "yes",
         Support::No if topic == Topic::Fault => "no",
         Support::WithRoles => "with `leader_when`",
@@ -75,7 +81,7 @@ fn injected_bugs(registry: &Registry) -> Vec<Entry> {
 
 fn workloads(registry: &Registry) -> Vec<Entry> {
     let entries = registry.workloads.iter().map(|workload| {
-        entry_with_support(Topic::Workload, "workload", workload.word, workload.about)
+        entry_with_support(registry, Topic::Workload, "workload", workload.word, workload.about)
             .with(vacuity::rule_of(workload.word))
             .with([settings(&workload.fields)])
     });
@@ -85,7 +91,7 @@ fn workloads(registry: &Registry) -> Vec<Entry> {
 fn faults(registry: &Registry) -> Vec<Entry> {
     let kinds = registry.faults.iter().map(|fault| {
         let target = fault.make(&Params::new()).ok().and_then(|fault| fault.usually_on());
-        entry_with_support(Topic::Fault, "fault", fault.word, fault.about)
+        entry_with_support(registry, Topic::Fault, "fault", fault.word, fault.about)
             .in_section("Kinds")
             .with(target.map(|target| Part::Fact("Default of `on`", format!("`{target}`"))))
             .with([settings(&fault.fields)])
@@ -119,7 +125,7 @@ fn checks(registry: &Registry) -> Vec<Entry> {
         for check in registry.checks.iter().filter(|check| check.claim == property) {
             // A check that requires an argument fails without one, and its error has an example.
             let argument = (check.make)(None).err().map(|why| Part::Fact("Argument", why));
-            let entry = entry_with_support(Topic::Check, kind, check.word, check.about);
+            let entry = entry_with_support(registry, Topic::Check, kind, check.word, check.about);
             all.push(entry.in_section(section).with(argument).with(vacuity::rule_of(check.word)));
         }
     }
@@ -128,7 +134,9 @@ fn checks(registry: &Registry) -> Vec<Entry> {
 
 fn metrics(registry: &Registry) -> Vec<Entry> {
     let metrics = BTreeSet::from_iter(&registry.measures).into_iter();
-    metrics.map(|(name, about)| entry_with_support(Topic::Metric, "metric", name, about)).collect()
+    metrics
+        .map(|(name, about)| entry_with_support(registry, Topic::Metric, "metric", name, about))
+        .collect()
 }
 
 fn events(registry: &Registry) -> Vec<Entry> {

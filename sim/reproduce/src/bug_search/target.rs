@@ -115,7 +115,9 @@ impl TargetBug {
         stop: ShouldStopFn<'_>,
     ) -> Result<Option<SeedRangeResult>, Error> {
         let first = seeds.start;
-        let new_planner = |scenario: &Arc<Scenario>| Planner::new(scenario, SiteMemory::default());
+        let new_planner = |scenario: &Arc<Scenario>| {
+            Planner::new(scenario, session.registry, SiteMemory::default())
+        };
         let mut planners: Vec<Planner> = self.swarm_scenarios.iter().map(new_planner).collect();
         run_seeds_until_caught(range, seeds, stop, &mut |number| {
             let scenario_count = self.swarm_scenarios.len() as u64;

@@ -11,12 +11,13 @@ use std::sync::Arc;
 use host::Rng;
 use seed::draw::RandomStreams;
 use seed::internal::{
-    Aim, AimStep, AimedFault, BootStage, ReachedSite, SiteId, aimable_fault_kinds,
+    Aim, AimStep, AimedFault, BootStage, Onset, ReachedSite, SiteId, aimable_fault_kinds,
 };
 use seed::outcome::Verdict;
+use seed::registry::Registry;
 use seed::scenario::Scenario;
 
-use super::weights::{basic_kind, weight};
+use super::weights::weight;
 use super::{AimedRun, SiteMemory};
 use crate::result::SeedResult;
 
@@ -85,6 +86,7 @@ struct Pair {
 
 /// The state of a search.
 pub struct Planner {
+    registry: &'static Registry,
     fault_kinds: Vec<String>,
     memory: SiteMemory,
     sites: BTreeMap<SiteId, KnownSite>,
@@ -98,14 +100,10 @@ pub struct Planner {
 
 impl Planner {
     /// Starts a search that has learnt only `memory`.
-    pub fn new(scenario: &Scenario, memory: SiteMemory) -> Planner {
-        let kinds = aimable_fault_kinds(scenario).unwrap_or_default();
-        Planner::with_kinds(kinds.into_iter().collect(), memory)
-    }
-
-    pub(super) fn with_kinds(fault_kinds: Vec<String>, memory: SiteMemory) -> Planner {
+    pub fn new(scenario: &Scenario, registry: &'static Registry, memory: SiteMemory) -> Planner {
         Planner {
-            fault_kinds,
+            registry,
+            fault_kinds: Vec::from_iter(aimable_fault_kinds(scenario).unwrap_or_default()),
             memory,
             sites: BTreeMap::new(),
             run_count: 0,
@@ -158,7 +156,7 @@ impl Planner {
 
     fn new_site(&self, site: &ReachedSite) -> KnownSite {
         let pair = |kind: &String| Pair {
-            weight: weight(kind, site),
+            weight: weight(self.registry.fault_properties(kind).onset, site),
             tries: self.memory.tries(&site.name, kind).min(REMEMBERED_TRIES_MAX),
         };
         let pairs = self.fault_kinds.iter().map(pair).collect();
@@ -237,7 +235,8 @@ impl Planner {
         let at_ns = start.sites[&leading.site].estimate_time(leading.nth);
         let visits_left =
             |id| start.sites.get(&id).map_or(0, |visits| visits.estimate_after(at_ns));
-        let restarts = ["crash", "power_loss", "stop"].contains(&basic_kind(&leading.kind));
+        let onset = self.registry.fault_properties(&leading.kind).onset;
+        let restarts = matches!(onset, Onset::Crash | Onset::PowerLoss | Onset::Stop);
         let run_count = self.run_count;
         let mut faults = vec![leading];
         for _ in 1..count {

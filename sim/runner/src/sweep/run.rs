@@ -184,7 +184,7 @@ impl<'a> Sweep<'a> {
                 let name = &scenario.name;
                 session.emit_diagnostic(&format!("{name}: the search adds no faults: {why}\n"));
             }
-            let planner = Planner::new(scenario, memory);
+            let planner = Planner::new(scenario, session.registry, memory);
             let stored = result_lines_by_seed.clone();
             TaskQueue::of_search(SearchSchedule::new(planner, seeds.clone(), stored))
         } else {

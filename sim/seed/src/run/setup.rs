@@ -19,6 +19,7 @@ use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 /// Returns the faults of the run, and the index of the first one that belongs to its branch.
 pub(super) fn plan_faults(
     scenario: &Scenario,
+    registry: &Registry,
     details: &Details,
     options: &Options,
     streams: &RandomStreams,
@@ -27,6 +28,7 @@ pub(super) fn plan_faults(
     let Some(plan) = &options.plan else {
         let mut drawn = draw_faults(entries, &scenario.swarm, streams);
         drawn.extend(details.keys.top_level.aim.draw(
+            registry,
             &details.aimable_entries(scenario.cluster.hosts),
             &scenario.swarm,
             streams,

@@ -218,7 +218,8 @@ fn run_attempt<T: Send + 'static>(
     let boot = scenario.node_boot_fn(registry, &streams)?;
     let details = scenario.details();
     let plan = options.plan.clone().unwrap_or_default();
-    let (faults, first_branch_entry) = plan_faults(scenario, &details, options, &streams)?;
+    let (faults, first_branch_entry) =
+        plan_faults(scenario, registry, &details, options, &streams)?;
     for bug in &options.plants {
         let node = registry
             .node(&scenario.cluster.node.0)

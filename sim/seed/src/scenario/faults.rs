@@ -7,6 +7,7 @@ use host::settings::Setting;
 use super::Cluster;
 use crate::doc::SettingsReader;
 use crate::fault::NodeSettingOverrides;
+use crate::fault::properties::Facility;
 use crate::plan::{FaultEntry, Selector, Swarm, Timing, client_index};
 use crate::registry::{Params, Registry, simulator_event_names};
 use crate::trigger::TriggerSource;
@@ -84,9 +85,7 @@ fn why_never_recorded(
 }
 
 pub(super) fn has_name_faults(registry: &Registry, entries: &[FaultEntry]) -> bool {
-    let faults =
-        entries.iter().filter_map(|it| registry.fault(&it.kind)?.make(&Params::new()).ok());
-    faults.into_iter().any(|fault| fault.acts_on_names())
+    entries.iter().any(|it| registry.fault_properties(&it.kind).acts_on == Some(Facility::Names))
 }
 
 /// Checks the clients that faults and their triggers name.

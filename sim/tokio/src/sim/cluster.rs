@@ -10,15 +10,13 @@ use seed::fault::FaultControl;
 use seed::internal::ScriptedFault;
 use seed::registry::unknown_name_error;
 
-use super::applicable::check_applies;
+use super::applicable::{ALL_FAULTS, check_applies};
 use super::client::Client;
 use super::fault::Fault;
 use super::server::latest_boot;
 
 /// The name by which a script refers to its own host.
 pub(super) const SCRIPT_HOST: &str = "script";
-/// The faults that keep a process from starting.
-const OUTAGES: [&str; 3] = ["crash", "power_loss", "stop"];
 /// How long [`Cluster::restart`] waits for a host that listened on any port, and for one that did not.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(20);
 const BOOT_TIME: Duration = Duration::from_secs(1);
@@ -36,7 +34,7 @@ pub struct Cluster {
 }
 
 struct ActiveFault {
-    kind: String,
+    is_outage: bool,
     hosts: Vec<String>,
     fault: ScriptedFault,
     ends_at: Option<u64>,
@@ -111,7 +109,7 @@ impl Cluster {
         if let Err(why) = check_applies(kind) {
             panic!("{why}");
         }
-        let definitions = faults::words();
+        let definitions = &ALL_FAULTS.faults;
         let Some(definition) = definitions.iter().find(|it| it.word == kind) else {
             panic!("{}", unknown_name_error("fault", kind, definitions.iter().map(|it| it.word)));
         };
@@ -127,14 +125,15 @@ impl Cluster {
         }
         let lasts = fault.lasts.filter(|lasts| !lasts.is_zero());
         // Each host can be restarted alone.
-        for hosts in hosts.chunks(if OUTAGES.contains(&kind.as_str()) { 1 } else { hosts.len() }) {
+        let is_outage = ALL_FAULTS.fault_properties(kind).is_outage;
+        for hosts in hosts.chunks(if is_outage { 1 } else { hosts.len() }) {
             self.begin(kind, action.clone(), hosts.to_vec(), lasts);
         }
     }
 
     /// Ends the script's faults, except that hosts that are down wait for [`Cluster::restart`].
     pub fn heal(&self) {
-        self.end_faults(|fault| !OUTAGES.contains(&fault.kind.as_str()));
+        self.end_faults(|fault| !fault.is_outage);
     }
 
     /// Boots a host, after killing its process if the script has not taken it down. The result
@@ -143,7 +142,7 @@ impl Cluster {
     #[track_caller]
     pub fn restart(&self, host: &str) -> impl Future<Output = ()> + Send + use<> {
         let host = self.resolve(host);
-        let is_outage = |it: &ActiveFault| OUTAGES.contains(&&*it.kind) && it.hosts.contains(&host);
+        let is_outage = |it: &ActiveFault| it.is_outage && it.hosts.contains(&host);
         if !self.faults.lock().iter().flatten().any(is_outage) {
             self.crash(&host);
         }
@@ -189,7 +188,8 @@ impl Cluster {
         let ends_at = lasts.map(|lasts| self.process.now_ns().saturating_add(nanos(lasts)));
         let thread = self.process.engine.host.thread("main");
         thread.spawn("fault", self.clone().continue_fault(faults.len(), ends_at));
-        faults.push(Some(ActiveFault { kind: kind.to_string(), hosts, fault, ends_at }));
+        let is_outage = ALL_FAULTS.fault_properties(kind).is_outage;
+        faults.push(Some(ActiveFault { is_outage, hosts, fault, ends_at }));
     }
 
     /// Runs the later actions of a fault, and ends it when its time is up.
