@@ -107,9 +107,9 @@ fn owner_of(frame: &str) -> FrameOwner {
 
 /// The innermost frame of the program's own code, or else of a dependency other than its runtime.
 /// A frame is `FUNCTION at FILE:LINE` or `FUNCTION in BINARY`.
-pub fn innermost_own_frame<'a>(frames: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let best = frames.into_iter().min_by_key(|frame| owner_of(frame));
-    best.filter(|frame| owner_of(frame) != FrameOwner::Runtime)
+pub fn innermost_own_frame<F: ToString>(frames: &[F]) -> Option<&F> {
+    let owner = |frame: &&F| owner_of(&frame.to_string());
+    frames.iter().min_by_key(owner).filter(|frame| owner(frame) != FrameOwner::Runtime)
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
             "kv::save at ./src/main.rs:12",
             "kv::main at ./src/main.rs:30",
         ];
-        let chosen = |count| innermost_own_frame(frames.into_iter().take(count));
+        let chosen = |count: usize| innermost_own_frame(&frames[..count]).copied();
         assert_eq!([chosen(6), chosen(4), chosen(3)], [Some(frames[4]), Some(frames[3]), None]);
     }
 }

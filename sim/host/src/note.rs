@@ -30,6 +30,8 @@ pub struct Refusal {
     pub program: String,
     /// The syscall or flag, and its result.
     pub call: String,
+    /// The name of that result, such as `ENOSYS`.
+    pub errno: String,
     /// Whether the program tried to change a file of the real machine.
     pub changes_real_file: bool,
 }

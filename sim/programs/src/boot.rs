@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use host::internal::SYSCALL_WORK;
+use host::internal::{SYSCALL_WORK, StackFrame};
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
 
@@ -73,6 +73,8 @@ pub struct Exit {
     pub was_asked_to_stop: bool,
     /// The signal with which any process crashed just before. A wrapper script may hide that.
     pub recent_crash: Option<Signal>,
+    /// See [`Process::crash_frames`].
+    pub frames: Vec<StackFrame>,
 }
 
 pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -> io::Result<Exit> {
@@ -243,15 +245,16 @@ impl Boot {
     ) -> Option<Exit> {
         let is_failure =
             |status: &WaitStatus| *status != WaitStatus::Exited(0) && !was_asked_to_stop;
+        let exit_of = |process: &Process, status, sidecar| Exit {
+            status,
+            sidecar,
+            was_asked_to_stop,
+            recent_crash: self.recent_crash(status),
+            frames: process.crash_frames.take(),
+        };
         for sidecar in sidecars {
             if let Some(status) = sidecar.exit_status.get().filter(is_failure) {
-                let sidecar = Some(sidecar.image().name().to_string());
-                return Some(Exit {
-                    status,
-                    sidecar,
-                    was_asked_to_stop,
-                    recent_crash: self.recent_crash(status),
-                });
+                return Some(exit_of(sidecar, status, Some(sidecar.image().name().to_string())));
             }
         }
         let status = first.exit_status.get().filter(|status| {
@@ -259,12 +262,7 @@ impl Boot {
                 || self.machine.program.ends_with_first
                 || self.machine.scheduler.thread_count() == 0
         })?;
-        Some(Exit {
-            status,
-            sidecar: None,
-            was_asked_to_stop,
-            recent_crash: self.recent_crash(status),
-        })
+        Some(exit_of(first, status, None))
     }
 
     fn recent_crash(&self, status: WaitStatus) -> Option<Signal> {

@@ -84,23 +84,22 @@ impl Context {
     /// Notes for the report that the simulated kernel refuses `what`, although Linux supports it.
     /// Returns `errno`.
     pub fn refuse(&self, what: impl Display, errno: Errno) -> Errno {
-        self.note_refusal(format_args!("{what} = {errno}"), false);
-        errno
+        self.note_refusal(what, errno, false)
     }
 
     /// Like [`Self::refuse`], for a change to a file of the real machine.
     pub fn refuse_change(&self, path: &Path) -> Errno {
-        let errno = Errno::EROFS;
-        let call = format!("changing {}, a file of the real machine = {errno}", path.display());
-        self.note_refusal(call, true);
-        errno
+        let what = format!("changing {}, a file of the real machine", path.display());
+        self.note_refusal(what, Errno::EROFS, true)
     }
 
-    fn note_refusal(&self, call: impl Display, changes_real_file: bool) {
+    fn note_refusal(&self, what: impl Display, errno: Errno, changes_real_file: bool) -> Errno {
         let program = self.process().image().name().to_string();
-        let refusal = Refusal { program, call: call.to_string(), changes_real_file };
+        let call = format!("{what} = {errno}");
+        let refusal = Refusal { program, call, errno: errno.to_string(), changes_real_file };
         tracing::debug!("refused for {refusal}");
         host::internal::note_refusal(&self.machine.host, refusal);
+        errno
     }
 
     /// Blocks until one of `queues` is notified or `deadline` passes. Fails with `ERESTARTSYS` if

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
-    Cancellation, Facility, FinalLoss, IDLE_GAP_NS, PROGRAM_EXIT_KIND, RunError, SiteId, ci_weight,
+    Cancellation, Death, DeathCause, Facility, FinalLoss, IDLE_GAP_NS, RunError, SiteId, ci_weight,
     exit_process, explicit_settings, groups_by_host, try_run_until, with_sites,
 };
 use seed::observe::RunObservers;

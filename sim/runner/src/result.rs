@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use seed::evidence::{
     CheckEvidence, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
 };
-use seed::internal::{LoadActivity, ReachedSite};
+use seed::internal::{Death, DeathCause, LoadActivity, PROGRAM_EXIT_KIND, ReachedSite};
 use seed::outcome::{
     Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, OutcomeWithEvidence,
     SymptomResult, Verdict, Violation,
@@ -104,6 +104,10 @@ pub struct SeedDetails {
     pub complete: bool,
     /// The kind of the first violation, if its check has one.
     pub kind: Option<ViolationKind>,
+    /// How a process died, if that decides the verdict.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub death: Option<Death>,
     /// The reasons why parts of the run could not be checked conclusively.
     #[serde(default)]
     pub undecided: Vec<String>,
@@ -241,6 +245,10 @@ impl SeedResult {
             // The time is not stored, and a result must equal its stored form.
             kind: (evidence.violation_kind.as_ref())
                 .map(|kind| ViolationKind::new(&kind.code).at(&kind.place)),
+            death: evidence.death.clone().map(|mut death| {
+                death.frames.clear();
+                death
+            }),
             undecided: outcome.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
@@ -353,6 +361,24 @@ impl SeedResult {
         let mut result = self.clone();
         result.details.iter_mut().for_each(|details| details.notes.clear());
         result
+    }
+
+    /// How a process died, if that decides the verdict. A result from before that field has only
+    /// the cause, in its kind: the place of an exit starts with a status such as `139/SIGSEGV`.
+    pub(crate) fn death(&self) -> Option<Death> {
+        let details = self.details.as_ref().filter(|_| self.class == Some(FailureClass::Panic))?;
+        details.death.clone().or_else(|| {
+            let ViolationKind { code, place, .. } = details.kind.as_ref()?;
+            let status = place.split(' ').next()?;
+            Some(Death::of(match (code.as_str(), status.split_once('/')) {
+                (PROGRAM_EXIT_KIND, Some((_, signal))) => {
+                    DeathCause::Signal { signal: signal.into(), is_crash: false }
+                }
+                (PROGRAM_EXIT_KIND, None) => DeathCause::Exit { code: status.parse().ok()? },
+                ("error", _) => DeathCause::Error,
+                _ => DeathCause::Panic,
+            }))
+        })
     }
 
     /// Whether the seed has checks, none of which compared anything.

@@ -27,6 +27,7 @@ use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::cancellation::CancelFlag;
 use crate::check::FinalFault;
+use crate::death::Death;
 use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
 use crate::fault::Fault;
@@ -154,6 +155,8 @@ pub(crate) struct EngineReport {
     /// What survived the final power loss, on the hosts that had anything to lose.
     pub final_loss: SurvivorsByHost,
     pub failure_class: Option<FailureClass>,
+    /// The death that has ended the run.
+    pub death: Option<Death>,
     pub world_snapshot: Option<WorldSnapshot>,
     /// An error in the scenario that was found during the run. If set, the run has no verdict.
     pub scenario_error: Option<String>,
@@ -449,6 +452,8 @@ impl Engine {
         } else if let Some(panic) = world.env.termination.take_panic() {
             failure = Some((FailureClass::Panic, panic.text));
             kind = Some(panic.kind);
+            // A madsim task may belong to no host.
+            self.report.death = Some(panic.death).filter(|death| !death.host.is_empty());
         } else if world.env.stats.totals().polls > polls_max {
             failure = Some((
                 FailureClass::Time,

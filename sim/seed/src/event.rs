@@ -5,6 +5,7 @@
 use host::{DigestInputBuffer, Event, EventWeight, Role};
 
 use crate::Time;
+use crate::verdict::RunTraceLine;
 
 /// The times of a run's phase changes. Each is `None` until it has happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,6 +90,14 @@ impl KernelEvent {
         "fault",
         "fault_over",
     ];
+}
+
+impl RunTraceLine {
+    /// The fields of the [`KernelEvent::Fault`] that the line shows: its kind and its description.
+    #[doc(hidden)]
+    pub fn fault(&self) -> Option<(&str, &str)> {
+        self.text.split_once(' ').filter(|_| (self.source, self.word) == ("fault", "fault"))
+    }
 }
 
 impl Event for KernelEvent {

@@ -30,6 +30,9 @@ pub struct CheckEvidence {
     pub sometimes_met_count: u64,
     /// The kind of the violation that decides the verdict, if its check has one.
     pub violation_kind: Option<ViolationKind>,
+    /// How a process died, if that decides the verdict.
+    #[doc(hidden)]
+    pub death: Option<crate::death::Death>,
     /// Whether the run went through all of its phases.
     pub is_complete: bool,
     /// A mistake in the test, as opposed to a bug in the system under test.

@@ -7,6 +7,7 @@ use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
+pub use crate::death::{Death, DeathCause};
 pub use crate::escape::report_escape;
 pub use crate::fault::properties::{Facility, FaultProperties, Onset};
 pub use crate::heartbeat::MadsimHeartbeat;

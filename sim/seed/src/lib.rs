@@ -56,6 +56,7 @@ pub mod claims;
 #[cfg(not(without_compat))]
 mod compat;
 mod condition;
+mod death;
 pub mod digest;
 pub mod draw;
 mod engine;

@@ -161,10 +161,10 @@ fn failure_of(info: &PanicHookInfo<'_>) -> NodeFailure {
     let unsupported = location.and_then(|at| unsupported::unsupported_api_message(at, text));
     let described = || location.map_or(text.to_string(), |at| format!("{text} ({at})"));
     NodeFailure {
-        is_ordinary_exit: false,
         text: unsupported.map_or_else(described, String::from),
         kind: ViolationKind::of_panic(location.map_or("", |at| at.file())),
         is_unsupported_api: unsupported.is_some(),
+        ..NodeFailure::default()
     }
 }
 

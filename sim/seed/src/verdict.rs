@@ -156,6 +156,22 @@ pub struct Violation {
     pub text: String,
 }
 
+impl Violation {
+    /// [`Self::hosts`], followed by the hosts that the first line names. Those are all that is known
+    /// of a liveness violation, because a check says only in words what it waits for.
+    #[doc(hidden)]
+    pub fn blamed_hosts(&self) -> Vec<&str> {
+        let sentence = self.text.lines().next().unwrap_or_default();
+        // `c1-0` is a key, and `n1.wal` a file.
+        let words = sentence.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
+        let words =
+            words.flat_map(|word| word.split("..")).map(|word| word.trim_matches(['.', '-']));
+        let is_host =
+            |word: &&str| word.strip_prefix(['n', 'c']).is_some_and(|it| it.parse::<u16>().is_ok());
+        self.hosts.iter().map(String::as_str).chain(words.filter(is_host)).collect()
+    }
+}
+
 /// An anomaly that a check did not report as a violation, because injected faults explain it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excuse {
@@ -184,4 +200,17 @@ pub struct RunTraceLine {
     pub weight: EventWeight,
     /// One character per node, showing the node's role after the event.
     pub marks: Vec<char>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_files_and_quoted_output_are_not_blamed() {
+        let text = "c2 read c1-0 from n4.wal on n1/db, unlike n2..n3.\nn5".to_string();
+        let violation =
+            Violation { check: String::new(), at_ns: 0, hosts: vec!["n9".into()], text };
+        assert_eq!(violation.blamed_hosts(), ["n9", "c2", "n1", "n2", "n3"]);
+    }
 }

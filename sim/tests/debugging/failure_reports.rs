@@ -170,6 +170,10 @@ fn crash_is_named_by_its_signal_and_line() {
             .assert(3, &["FAIL crash", &format!("was killed by {signal}")]);
         let json = project.run("run test.toml --format json").json();
         assert_eq!([&json["class"], &json["violations"][0]["check"]], ["panic", "kernel"]);
+        let death = &json["death"];
+        assert_eq!([&death["cause"], &death["signal"]], ["signal", signal]);
+        let sentence = format!("{} was killed by {signal}", death["host"].as_str().unwrap());
+        report.assert(3, &[&sentence]);
     }
 }
 

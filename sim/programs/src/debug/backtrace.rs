@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use addr2line::Loader;
 use addr2line::gimli::{CfaRule, RegisterRule, UnwindContext};
+use host::internal::StackFrame;
 use object::{Object, ObjectSymbol, SymbolKind};
 
 use crate::abi::Ptr;
@@ -20,13 +21,8 @@ const RBP: usize = 6;
 const RSP: usize = 7;
 const RIP: usize = 16;
 
-/// Returns one line for each frame, innermost first.
-pub fn of_thread(thread: &Thread) -> Vec<String> {
-    frames(thread).iter().enumerate().map(|(index, frame)| format!("#{index} {frame}")).collect()
-}
-
 /// Describes each frame, innermost first.
-pub(super) fn frames(thread: &Thread) -> Vec<String> {
+pub(super) fn frames(thread: &Thread) -> Vec<StackFrame> {
     let Ok(r) = thread.tracee.registers() else { return Vec::new() };
     let memory = thread.process.memory();
     let mappings = maps::read(thread.process.host_pid);
@@ -55,7 +51,8 @@ pub(super) fn frames(thread: &Thread) -> Vec<String> {
                 unwind(&elf, address, &current, memory),
             ))
         });
-        let (descriptions, caller) = code.unwrap_or((vec![format!("{rip:#x}")], None));
+        let (descriptions, caller) =
+            code.unwrap_or((vec![StackFrame::Address(format!("{rip:#x}"))], None));
         registers = match caller {
             Some(caller) => Some(caller),
             // The thread has called a bad pointer, so the return address is on top of the stack.
@@ -140,15 +137,20 @@ fn follow_frame_pointer(registers: &DwarfRegisters, memory: Memory) -> Option<Dw
 }
 
 /// Names the function at `address`, preceded by any that are inlined into it there.
-fn describe(elf: &Elf<'_>, debug_info: Option<&Loader>, path: &str, address: u64) -> Vec<String> {
+fn describe(
+    elf: &Elf<'_>,
+    debug_info: Option<&Loader>,
+    path: &str,
+    address: u64,
+) -> Vec<StackFrame> {
     let mut frames = debug_info.and_then(|debug_info| debug_info.find_frames(address).ok());
     let described = std::iter::from_fn(|| {
         let frame = frames.as_mut()?.next().ok()??;
-        let function = frame.function?;
+        let function = frame.function?.demangle().ok()?.into_owned();
         let location = frame.location?;
-        Some(format!("{} at {}:{}", function.demangle().ok()?, location.file?, location.line?))
+        Some(StackFrame::Source { function, file: location.file?.into(), line: location.line? })
     });
-    let described: Vec<String> = described.collect();
+    let described: Vec<StackFrame> = described.collect();
     if !described.is_empty() {
         return described;
     }
@@ -159,7 +161,10 @@ fn describe(elf: &Elf<'_>, debug_info: Option<&Loader>, path: &str, address: u64
             && (symbol.address()..symbol.address() + symbol.size()).contains(&address)
     });
     vec![match symbol.and_then(|symbol| symbol.name().ok()) {
-        Some(name) => format!("{} in {file_name}", addr2line::demangle_auto(name.into(), None)),
-        None => format!("{file_name}+{address:#x}"),
+        Some(name) => StackFrame::Symbol {
+            function: addr2line::demangle_auto(name.into(), None).into_owned(),
+            binary: file_name.into(),
+        },
+        None => StackFrame::Address(format!("{file_name}+{address:#x}")),
     }]
 }

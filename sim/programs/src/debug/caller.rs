@@ -44,6 +44,6 @@ fn own_function(ctx: &Context) -> Option<String> {
     }
     let frames = backtrace::frames(&ctx.thread);
     let directory = ctx.machine.vfs.real.project.directory.display();
-    let frame = innermost_own_frame(frames.iter().map(String::as_str))?;
+    let frame = innermost_own_frame(&frames)?.to_string();
     Some(frame.replace(&format!(" at {directory}/"), " at "))
 }

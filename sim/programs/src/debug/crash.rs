@@ -26,9 +26,9 @@ pub fn report(ctx: &Context, info: &SigInfo) {
         Some(options) => {
             let number = options.crash_count.fetch_add(1, Ordering::Relaxed) + 1;
             if number <= REPORTS_PER_RUN_MAX {
-                text.extend(
-                    backtrace::of_thread(&ctx.thread).into_iter().map(|frame| format!("\n{frame}")),
-                );
+                let frames = backtrace::frames(&ctx.thread);
+                text.extend((0..).zip(&frames).map(|(index, frame)| format!("\n#{index} {frame}")));
+                process.crash_frames.replace(frames);
                 let name = format!("core.{}.{number}", ctx.machine.host.name());
                 let path = options.core_directory.as_ref().map(|directory| directory.join(name));
                 text.extend(path.map(|path| write_core_file(ctx, info, &path)));

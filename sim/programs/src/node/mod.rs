@@ -30,8 +30,6 @@ use output::OutputWatcher;
 /// The [`Program::run`] of `init` and `pre_start`, which gives each separate random streams.
 const INIT_RUN: u64 = 1;
 const PRE_START_RUN: u64 = 2;
-/// What errors call the command `run`.
-const SERVER: &str = "the program";
 /// A program that fails this soon after its first start may not be installed properly.
 const STARTUP_TIME_MAX: Duration = Duration::from_millis(200);
 
@@ -62,7 +60,7 @@ pub async fn node_in_project(
     let launch = node.report_error(node.server_launch())?;
     let watcher = OutputWatcher::start(&host, roles, &service.ready);
     let started_at = host.now();
-    let exit = node.run(SERVER, launch, watcher).await;
+    let exit = node.run(None, launch, watcher).await;
     let fails_at_first_start =
         exit.is_err() && new_disk.is_some() && host.now().since(started_at) < STARTUP_TIME_MAX;
     if fails_at_first_start && !project.install.0.is_empty() {
@@ -96,11 +94,13 @@ impl Node<'_> {
                 sidecar: None,
                 was_asked_to_stop: false,
                 recent_crash: None,
+                frames: Vec::new(),
             });
         }
         let scratch = self.report_error(vfs::scratch_disk(self.host, &launch))?;
         launch.scratch_disk = Some(scratch.clone());
-        let exit = self.run("`init`", launch, OutputWatcher::without_patterns(self.host)).await?;
+        let exit =
+            self.run(Some("`init`"), launch, OutputWatcher::without_patterns(self.host)).await?;
         if !exit.was_asked_to_stop {
             let tree = scratch.borrow().tree().clone();
             disk.format(tree, crash_model);
@@ -111,11 +111,16 @@ impl Node<'_> {
     async fn run_pre_start(&self) -> io::Result<Exit> {
         let line = &self.settings.service.pre_start.0;
         let launch = self.report_error(self.preparation(line, PRE_START_RUN))?;
-        self.run("`pre_start`", launch, OutputWatcher::without_patterns(self.host)).await
+        self.run(Some("`pre_start`"), launch, OutputWatcher::without_patterns(self.host)).await
     }
 
-    /// Runs a command, which errors call `subject`, and fails unless it exits cleanly.
-    async fn run(&self, subject: &str, launch: Launch, watcher: OutputWatcher) -> io::Result<Exit> {
+    /// Runs a command, which errors call `helper` unless it is the server, and fails unless it exits cleanly.
+    async fn run(
+        &self,
+        helper: Option<&str>,
+        launch: Launch,
+        watcher: OutputWatcher,
+    ) -> io::Result<Exit> {
         // A listener must be thread-safe.
         let watcher = Arc::new(Mutex::new(watcher));
         let shared = watcher.clone();
@@ -136,19 +141,29 @@ impl Node<'_> {
             return Ok(exit);
         }
         self.host.emit(ProgramEvent::Ended { code });
-        let last_line = watcher.last_line();
-        // The code and the signal are one word, so the signal does not change the kind of failure.
-        let status = match exit.status {
-            WaitStatus::Killed(signal) => format!("{code}/{signal}"),
-            _ => code.to_string(),
+        let sidecar = exit.sidecar.map(|name| format!("the sidecar `{name}`"));
+        let error = ProgramExit {
+            helper: sidecar.or(helper.map(String::from)),
+            code,
+            signal: if let WaitStatus::Killed(it) = exit.status {
+                Some(it.to_string())
+            } else {
+                None
+            },
+            frames: exit.frames,
+            last_line: watcher.last_line(),
+            is_deliberate: matches!(
+                exit.status,
+                WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGABRT)
+            ),
+            is_crash,
         };
-        let subject = exit.sidecar.map_or(subject.into(), |name| format!("the sidecar `{name}`"));
-        if subject != SERVER {
-            self.host.emit(ProgramEvent::Stuck { why: format!("{subject} exited with {status}") });
+        if let Some(helper) = &error.helper {
+            self.host.emit(ProgramEvent::Stuck {
+                why: format!("{helper} exited with {}", error.status()),
+            });
         }
-        let is_deliberate =
-            matches!(exit.status, WaitStatus::Exited(_) | WaitStatus::Killed(Signal::SIGABRT));
-        Err(io::Error::other(ProgramExit { subject, status, last_line, is_deliberate, is_crash }))
+        Err(io::Error::other(error))
     }
 }
 

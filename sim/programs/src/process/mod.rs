@@ -102,6 +102,8 @@ pub struct Process {
     rng: RefCell<Rng>,
 
     pub exit_status: Cell<Option<WaitStatus>>,
+    /// The backtrace of the thread that received the fatal signal, if one was taken.
+    pub crash_frames: RefCell<Vec<host::internal::StackFrame>>,
     /// Whether a signal has stopped the process.
     pub is_stopped: Cell<bool>,
     /// How often it has been stopped.
@@ -156,6 +158,7 @@ impl Process {
             rng: RefCell::new(machine.next_process_rng()),
             start_time: machine.clocks.uptime(),
             exit_status: Cell::new(None),
+            crash_frames: RefCell::default(),
             is_stopped: Cell::new(false),
             stop_count: Cell::new(0),
             unreported_change: Cell::new(None),

@@ -57,17 +57,17 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
         Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
         Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
     };
-    let kind = report.evidence.violation_kind.as_ref();
+    let death = report.evidence.death.as_ref();
     let class = o
         .class
-        .map(|class| format!("  {}", death::class_label(class.word(), kind)))
+        .map(|class| format!("  {}", death::class_label(class.word(), death)))
         .unwrap_or_default();
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&report.override_args)]);
     let explanation = match report.deciding_violation() {
         Some(v) if v.check == death::BUILT_IN_CHECK => {
-            let text = death::describe_crash(v, report.evidence).unwrap_or_else(|| v.text.clone());
+            let text = death::describe(&v.text, death);
             sentence(&format!("failed at {}: {text}", format_seconds(v.at_ns)))
         }
         Some(v) => Html::from_iter([

@@ -129,10 +129,10 @@ impl Query<'_> {
             let last = self.operations.iter().filter(|it| it.completed_ns == Some(self.failed_at));
             return last.filter_map(|it| completion_of(it, past)).max();
         }
-        let hosts = blamed_hosts(self.violation);
+        let hosts = self.violation.blamed_hosts();
         past.iter().rposition(|line| {
             line.at == self.failed_at
-                && hosts.contains(&line.host)
+                && hosts.contains(&line.host.as_str())
                 && !matches!(line.source, "fault" | "phase")
         })
     }
@@ -141,7 +141,7 @@ impl Query<'_> {
     fn needed_fault_events(&self, past: &[RunTraceLine]) -> BTreeSet<usize> {
         let event_of = |fault: &&FiredFault| {
             let is_start = |line: &RunTraceLine| {
-                line.word == "fault" && is_at(line, fault.at) && line.text.starts_with(&fault.kind)
+                is_at(line, fault.at) && line.fault().is_some_and(|(kind, _)| kind == fault.kind)
             };
             let index = past.iter().position(is_start)?;
             Some(index + usize::from(is_repeated_by_effect(past, index)))
@@ -174,21 +174,13 @@ pub const LOST_MESSAGE: &str = "lost_message";
 /// Whether an event such as `power_loss n1` is followed by its effect, which says more.
 fn is_repeated_by_effect(trace: &[RunTraceLine], index: usize) -> bool {
     let fault = &trace[index];
-    fault.word == "fault"
-        && fault.text.split(' ').count() == 2
+    fault.fault().is_some_and(|(_, description)| description == fault.host)
         && trace.get(index + 1).is_some_and(|next| next.source == "host" && next.at == fault.at)
 }
 
 /// A fault's event is recorded a few polls after the fault was due.
 fn is_at(line: &RunTraceLine, due_at: Time) -> bool {
     line.at.abs_diff(due_at) < 100_000
-}
-
-/// The hosts that a violation blames or names.
-pub fn blamed_hosts(violation: &Violation) -> BTreeSet<String> {
-    let mut hosts = Terms::of(violation.text.lines().next().unwrap_or_default()).hosts;
-    hosts.extend(violation.hosts.iter().cloned());
-    hosts
 }
 
 fn completion_of(operation: &ViolationOperation, trace: &[RunTraceLine]) -> Option<usize> {

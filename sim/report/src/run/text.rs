@@ -257,7 +257,7 @@ impl<'a> RunReport<'a> {
         let description = self.invariant_of(v).map_or(String::new(), |about| {
             wrap_text(&format!("{}: {about}", self.colour_mode.bold(&v.check)), 2, 120)
         });
-        let text = death::describe_crash(v, self.evidence).unwrap_or_else(|| v.text.clone());
+        let text = death::describe(&v.text, self.evidence.death.as_ref());
         let v =
             &Violation { text: HostLabels::of(self.scenario).label_subject(&text), ..v.clone() };
         let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
@@ -487,9 +487,8 @@ fn uncoloured_verdict(outcome: &Outcome) -> String {
 
 fn coloured_verdict(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
     let word = verdict_label(outcome.verdict);
-    let class = outcome
-        .class
-        .map(|class| death::class_label(class.word(), evidence.violation_kind.as_ref()));
+    let class =
+        outcome.class.map(|class| death::class_label(class.word(), evidence.death.as_ref()));
     let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
     match outcome.verdict {
         Verdict::Pass | Verdict::Shown => colour.good(&text),

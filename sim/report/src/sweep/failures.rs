@@ -3,7 +3,7 @@
 use kernel::sweep::tally::{FailureExample, FailuresOfKind};
 
 use super::summary::SweepSummary;
-use crate::run::death::{BUILT_IN_CHECK, class_label, name_signal};
+use crate::run::death::{BUILT_IN_CHECK, class_label, describe};
 use crate::run::labels::HostLabels;
 use crate::run::text::format_labelled;
 use crate::table::wrap_text;
@@ -73,16 +73,15 @@ impl SweepSummary<'_> {
     }
 
     fn render_kind(&self, label: &str, failures: &FailuresOfKind) -> String {
-        let FailureExample { failed_seed, reason, .. } = self.simplest_example(failures);
-        let mut text =
-            format!("  {label}  {}", class_label(&failed_seed.class, Some(&failures.kind)));
+        let FailureExample { failed_seed, reason, death, .. } = self.simplest_example(failures);
+        let mut text = format!("  {label}  {}", class_label(&failed_seed.class, death.as_ref()));
         if ![BUILT_IN_CHECK, "-"].contains(&failed_seed.check.as_str()) {
             text += &format!("  {}", failed_seed.check);
         }
         text += &format!("  {}\n", self.rerun_command(failed_seed));
         let shown_reason = failed_seed.rerun_shows_violation().then_some(reason);
         if let Some(reason) = failed_seed.unreplayable_reason.as_ref().or(shown_reason) {
-            let reason = name_signal(reason, &failures.kind);
+            let reason = describe(reason, death.as_ref());
             let mut lines = reason.lines();
             let sentence =
                 HostLabels::of(&self.scenario).label_subject(lines.next().unwrap_or_default());

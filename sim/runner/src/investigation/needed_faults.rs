@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use host::internal::minimise::{Minimised, minimise};
 use seed::history::Trace;
 use seed::internal::FinalLoss;
-use seed::outcome::{OutcomeWithEvidence, Violation};
+use seed::outcome::OutcomeWithEvidence;
 use seed::plan::Plan;
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -83,13 +83,13 @@ pub fn find_needed_faults(
             ..options.clone()
         };
         let replay = run_until(scenario, session.registry, &options, &is_over).ok()??;
-        let is_alike = replay.outcome.class == outcome.class && code_of(&replay) == code_of(run);
-        let found =
-            replay.outcome.violations.first().filter(|it| is_alike && it.check == violation.check);
+        let is_alike = replay.outcome.class == outcome.class
+            && code_of(&replay) == code_of(run)
+            && replay.outcome.violations.first().is_some_and(|it| it.check == violation.check);
         // On another node, the failure may have a cause that this run lacks.
-        let is_same = found.is_some_and(|it| subject(it) == subject(violation));
-        if indices.is_empty() && !is_same {
-            other_failing_node = found.and_then(subject).map(String::from);
+        let is_same = is_alike && subject(&replay) == subject(run);
+        if indices.is_empty() && is_alike && !is_same {
+            other_failing_node = subject(&replay).map(String::from);
         }
         Some(is_same)
     };
@@ -98,9 +98,9 @@ pub fn find_needed_faults(
     Some(NeededFaults { indices, is_minimal, other_failing_node })
 }
 
-/// The node that a violation names first. Liveness checks and panics list no hosts.
-fn subject(violation: &Violation) -> Option<&str> {
-    let words = violation.text.split(|c: char| !c.is_alphanumeric());
-    let mut names = violation.hosts.iter().map(String::as_str).chain(words);
-    names.find(|name| name.strip_prefix('n').is_some_and(|number| number.parse::<u16>().is_ok()))
+/// The node that has died, or else the first that the violation blames.
+fn subject(run: &OutcomeWithEvidence) -> Option<&str> {
+    let blamed = run.outcome.violations.first()?.blamed_hosts();
+    let dead = run.evidence.death.as_ref().map(|death| death.host.as_str());
+    dead.into_iter().chain(blamed).find(|host| host.starts_with('n'))
 }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::statistics::quantile;
 use host::unit::Ratio;
 use seed::evidence::{NoteKind, ViolationKind};
-use seed::internal::printed_pattern_in;
+use seed::internal::{Death, printed_pattern_in};
 use seed::outcome::{FailureClass, Verdict, exit};
 use seed::scenario::Scenario;
 
@@ -113,6 +113,9 @@ pub struct FailureExample {
     pub at_ns: u64,
     /// The reason for the failure, truncated if it is long.
     pub reason: String,
+    /// How a process died, if that is the failure.
+    #[doc(hidden)]
+    pub death: Option<Death>,
 }
 
 /// The seeds whose failures have the same [`FailureKindKey`].

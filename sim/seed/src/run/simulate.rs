@@ -89,6 +89,7 @@ pub fn try_run_until(
     outcome.undecided.insert(0, mistake.text.clone());
     evidence.violation_operations.clear();
     evidence.violation_kind = None;
+    evidence.death = None;
     evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
     evidence.test_mistake = Some(mistake);
     Ok(run)

@@ -56,6 +56,7 @@ pub(super) fn build_outcome(
     };
     let violations = history.take_violations();
     evidence.violation_kind = violations.first().and_then(|violation| history.kind_of(violation));
+    evidence.death = report.death.clone().filter(|_| class == Some(FailureClass::Panic));
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
     } else if evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")

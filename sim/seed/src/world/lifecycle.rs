@@ -248,7 +248,7 @@ impl World {
                 env.hosts[host].set_refused_to_serve(true);
             }
             NodeFailureCause::Unexplained => {
-                env.termination.record_node_failure(failure.with_prefix(env.hosts[host].name()));
+                env.termination.record_node_failure(env.hosts[host].name(), failure);
             }
         }
     }

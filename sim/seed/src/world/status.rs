@@ -1,6 +1,9 @@
 //! Reasons to end a run early. Any component can set one, and the engine acts on it in its next
 //! step.
 
+use host::internal::ProgramExit;
+
+use crate::death::{Death, DeathCause};
 use crate::evidence::ViolationKind;
 use crate::internal::PROGRAM_EXIT_KIND;
 
@@ -9,6 +12,8 @@ use crate::internal::PROGRAM_EXIT_KIND;
 pub(crate) struct NodeFailure {
     pub text: String,
     pub kind: ViolationKind,
+    /// Its host is empty until the failure ends the run.
+    pub death: Death,
     /// Whether the node called an API that the simulator lacks. That is an error, not a failure.
     pub is_unsupported_api: bool,
     /// Whether a program exited by its own choice, which a restart policy excuses.
@@ -18,16 +23,19 @@ pub(crate) struct NodeFailure {
 impl NodeFailure {
     pub fn of_error(error: &std::io::Error) -> NodeFailure {
         let text = error.to_string();
-        let exit = error.get_ref().and_then(|it| it.downcast_ref::<host::internal::ProgramExit>());
-        let kind = match exit {
-            Some(exit) => {
-                let reason = if exit.is_deliberate { exit.last_line.as_str() } else { "" };
-                ViolationKind::new(PROGRAM_EXIT_KIND).at(&exit.status).with_message(reason)
-            }
-            None => ViolationKind::new("error").with_message(&text),
+        let exit = error.get_ref().and_then(|it| it.downcast_ref::<ProgramExit>());
+        let Some(exit) = exit else {
+            let kind = ViolationKind::new("error").with_message(&text);
+            let death = Death::of(DeathCause::Error);
+            return NodeFailure { text, kind, death, ..NodeFailure::default() };
         };
-        let is_ordinary_exit = exit.is_some_and(|exit| !exit.is_crash);
-        NodeFailure { text, kind, is_unsupported_api: false, is_ordinary_exit }
+        let reason = if exit.is_deliberate { exit.last_line.as_str() } else { "" };
+        let kind = ViolationKind::new(PROGRAM_EXIT_KIND).at(exit.status()).with_message(reason);
+        let ProgramExit { helper, code, signal, frames, last_line, is_crash, .. } = exit.clone();
+        let cause = signal
+            .map_or(DeathCause::Exit { code }, |signal| DeathCause::Signal { signal, is_crash });
+        let death = Death { helper, last_line, frames, ..Death::of(cause) };
+        NodeFailure { text, kind, death, is_unsupported_api: false, is_ordinary_exit: !is_crash }
     }
 
     /// The same failure, with `prefix` before its text.
@@ -93,8 +101,10 @@ impl RunStopState {
     }
 
     /// Records that a node panicked or returned an error that no fault explains.
-    pub(super) fn record_node_failure(&mut self, failure: NodeFailure) {
+    pub(super) fn record_node_failure(&mut self, host: &str, failure: &NodeFailure) {
         if !self.tolerates_node_failures {
+            let mut failure = failure.with_prefix(host);
+            failure.death.host = host.to_string();
             self.set_panic(failure);
         }
     }

@@ -6,6 +6,7 @@ use host::internal::services::{RestartPolicy, ServiceSpec, StartCondition};
 use super::env::Env;
 use super::status::NodeFailure;
 use crate::Time;
+use crate::death::{Death, DeathCause};
 use crate::evidence::ViolationKind;
 use crate::internal::PROGRAM_EXIT_KIND;
 
@@ -19,6 +20,7 @@ const BACKOFF_RESET_NS: Time = 10_000_000_000;
 const CRASH_LOOP_FAILURES_MIN: u32 = 2;
 
 /// What follows an exit that no fault has requested.
+#[expect(clippy::large_enum_variant, reason = "one is returned per exit, and none is stored")]
 pub(super) enum ExitAction {
     RestartAfter(Time),
     StayDown,
@@ -131,6 +133,7 @@ impl Supervisor {
                     text: "the program exited with 0 after it had been ready, and is not restarted"
                         .into(),
                     kind: ViolationKind::new(PROGRAM_EXIT_KIND).at("0"),
+                    death: Death::of(DeathCause::Exit { code: 0 }),
                     ..NodeFailure::default()
                 });
             }

@@ -9,7 +9,7 @@ use kernel::investigation::CausalChain;
 use kernel::outcome::RunTraceLine;
 
 use super::terms::{Terms, without_digits};
-use super::{Candidate, LOST_MESSAGE, Query, blamed_hosts, looks_like_error};
+use super::{Candidate, LOST_MESSAGE, Query, looks_like_error};
 
 /// The events that end a process or damage its disk.
 const DISRUPTIONS: &[&str] =
@@ -23,7 +23,8 @@ pub(super) fn assign(
 ) {
     let culprit = culprit.map(|index| &past[index]);
     let wanted = wanted_terms(query, culprit);
-    let mut hosts = blamed_hosts(query.violation);
+    let mut hosts: BTreeSet<String> =
+        query.violation.blamed_hosts().into_iter().map(String::from).collect();
     hosts.extend(culprit.map(|line| line.host.clone()));
     let needed_faults = query.needed_fault_events(past);
     add_shared_terms(candidates, &wanted, &Terms::of(query.invariant));

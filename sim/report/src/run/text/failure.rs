@@ -39,7 +39,12 @@ impl RunReport<'_> {
         parts.extend(notes::render_remarks(notes));
         parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
         let timeline_position = parts.len();
-        let quoted = output::select_last_output(self.outcome, violation, notes);
+        let quoted = output::select_last_output(
+            self.outcome,
+            violation,
+            self.evidence.death.as_ref(),
+            notes,
+        );
         parts.extend(output::render_last_output(&self.outcome.trace, &quoted, &labels));
         if self.with_trace {
             parts.extend(notes::render_refusals(notes));
@@ -71,9 +76,9 @@ impl RunReport<'_> {
 
     /// The last crash on a host that the violation blames, or else on any host.
     pub(super) fn decisive_crash(&self) -> Option<&RunNote> {
-        let hosts = self.deciding_violation().map(relevance::blamed_hosts).unwrap_or_default();
+        let hosts = self.deciding_violation().map(Violation::blamed_hosts).unwrap_or_default();
         let crashes = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::Crash);
-        crashes.max_by_key(|note| hosts.contains(&note.host))
+        crashes.max_by_key(|note| hosts.contains(&note.host.as_str()))
     }
 
     /// Returns the events that explain the violation, apart from the `quoted` lines of the outcome's

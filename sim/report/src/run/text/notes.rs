@@ -74,7 +74,7 @@ fn abridge(text: &str, is_complete: bool) -> String {
 /// appears in `report`. Most programs merely probe for features, and do without them.
 pub fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool {
     let is_quoted = |(errno, message): &(&str, &str)| {
-        note.text.ends_with(errno)
+        note.refusal.as_ref().is_some_and(|it| it.errno == *errno)
             && (report.contains(errno) || report.to_lowercase().contains(message))
     };
     note.refusal.as_ref().is_some_and(|it| it.changes_real_file)

@@ -7,10 +7,11 @@ use events::fatal_output::{is_fatal_message, is_rust_panic, is_trailer};
 use host::internal::PRINTED_PREFIX;
 use kernel::Time;
 use kernel::evidence::RunNote;
+use kernel::internal::Death;
 use kernel::outcome::{FailureClass, Outcome, RunTraceLine, Violation};
 
 use crate::run::labels::HostLabels;
-use crate::run::relevance::{blamed_hosts, looks_like_error};
+use crate::run::relevance::looks_like_error;
 use crate::text::{format_seconds, truncate_with_ellipsis};
 
 /// The number of lines to quote, divided among the hosts.
@@ -24,6 +25,7 @@ const TRACE_TIME_MAX_NS: Time = 100_000_000;
 pub fn select_last_output(
     outcome: &Outcome,
     violation: &Violation,
+    death: Option<&Death>,
     notes: &[&RunNote],
 ) -> BTreeSet<usize> {
     let trace = &outcome.trace;
@@ -34,15 +36,10 @@ pub fn select_last_output(
         let line = &trace[*index];
         line.word == "printed" && line.at <= violation.at_ns && !shown.contains(printed_text(line))
     };
-    let mut hosts = blamed_hosts(violation);
-    if outcome.class == Some(FailureClass::Panic) {
-        // The error may name the peers of the host that died.
-        let died = trace
-            .iter()
-            .rfind(|it| matches!(it.word, "exited" | "panicked") && hosts.contains(&it.host));
-        hosts.retain(|host| died.is_none_or(|died| died.host == *host));
-    }
-    let lines_of = |host: &String| -> Vec<usize> {
+    // The error of the host that died may name its peers.
+    let hosts =
+        BTreeSet::from_iter(death.map_or_else(|| violation.blamed_hosts(), |it| vec![&it.host]));
+    let lines_of = |host: &&str| -> Vec<usize> {
         (0..trace.len()).filter(|index| trace[*index].host == *host).filter(is_candidate).collect()
     };
     let by_host: Vec<_> =

@@ -58,7 +58,8 @@ impl SweepTally {
         {
             self.listed_failures.push(failed_seed.clone());
         }
-        let example = FailureExample { failed_seed, at_ns, reason };
+        let death = run.death().filter(|_| kind.code != BESIDE_KNOWN_CODE);
+        let example = FailureExample { failed_seed, at_ns, reason, death };
         let of_check =
             self.failures_by_check.entry((key.class.clone(), key.check.clone())).or_default();
         of_check.seed_count += 1;

@@ -140,6 +140,30 @@ fn flaky_and_died_seeds_have_distinct_exit_codes() {
 }
 
 #[test]
+fn cause_of_death_is_read_from_results_with_and_without_the_field() {
+    use seed::internal::DeathCause::{Error, Exit, Panic, Signal};
+    let cause_in = |class: &str, code: &str, place: &str, death: Value| {
+        let mut fields = result_json(1, "fail", Some(class), 0.0);
+        fields["kind"] = json!({"code": code, "place": place});
+        if !death.is_null() {
+            fields["death"] = death;
+        }
+        let mut tally = SweepTally::default();
+        add_result_with_fields(&mut tally, &fields);
+        let failures = tally.failures_by_kind.into_values().next().unwrap();
+        failures.first_example.death.map(|death| death.cause)
+    };
+    let segv = |is_crash| Some(Signal { signal: "SIGSEGV".into(), is_crash });
+    let death = json!({"host": "n2", "cause": "signal", "signal": "SIGSEGV", "is_crash": true, "last_line": ""});
+    assert_eq!(cause_in("panic", "exit", "139/SIGSEGV", death), segv(true));
+    assert_eq!(cause_in("panic", "exit", "139/SIGSEGV", Value::Null), segv(false));
+    assert_eq!(cause_in("panic", "exit", "2 no a/b", Value::Null), Some(Exit { code: 2 }));
+    assert_eq!(cause_in("panic", "error", "", Value::Null), Some(Error));
+    assert_eq!(cause_in("panic", "panic", "src/a.rs", Value::Null), Some(Panic));
+    assert_eq!(cause_in("safety", "exit", "1", Value::Null), None);
+}
+
+#[test]
 fn count_metric_reports_its_nonzero_seeds() {
     let mut tally = SweepTally::default();
     for (seed, n) in [(0, 0), (1, 3), (2, 0), (3, 1)] {
