@@ -110,13 +110,15 @@ fn parse_failed_checks(runs: impl IntoIterator<Item = Value>) -> BTreeMap<u64, B
 }
 
 /// Runs the seeds one by one. A sweep would also replay the saved plans and run each failing seed
-/// twice.
+/// twice. With `--log`, `run` does not replay the power losses to explain a failure.
 fn run_seeds_one_by_one(
     line: &str,
     seeds: impl IntoIterator<Item = u64>,
 ) -> BTreeMap<u64, BTreeSet<String>> {
     parse_failed_checks(
-        seeds.into_iter().map(|seed| program::run_scenario(&format!("{line} --seed {seed}"))),
+        seeds
+            .into_iter()
+            .map(|seed| program::run_scenario(&format!("{line} --seed {seed} --log off"))),
     )
 }
 
