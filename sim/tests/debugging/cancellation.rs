@@ -24,23 +24,24 @@ const GRACE: Duration = Duration::from_secs(25);
 const ENDLESS_LOOP: &str = "while :; do i=$((i + 1)); done";
 
 struct Subject {
+    name: &'static str,
     project: Project,
     session: Session,
     scenario: Arc<Scenario>,
 }
 
 impl Subject {
-    /// `keys` must set `cluster`, whose commands can run `script` as `sh {here}/script`.
-    fn new(name: &str, session: Session, keys: &str, script: &str) -> Subject {
+    /// `keys` must set `cluster`, whose commands can run `script` as `sh {here}/NAME`.
+    fn new(name: &'static str, session: Session, keys: &str, script: &str) -> Subject {
         let project = Project::new(name);
-        project.write("script", script);
+        project.write(name, script);
         project.write("test.toml", &format!("title = 'test'\nprofile = 'ssd_lan'\n{keys}"));
         let path = project.directory.join("test.toml");
         let scenario = session.load_scenario(path.to_str().unwrap(), &[]).unwrap();
-        Subject { project, session, scenario }
+        Subject { name, project, session, scenario }
     }
 
-    fn of_programs(name: &str, keys: &str, script: &str) -> Subject {
+    fn of_programs(name: &'static str, keys: &str, script: &str) -> Subject {
         let keys = format!(
             "{keys}
             duration = '3s'
@@ -50,7 +51,7 @@ impl Subject {
         Subject::new(name, Session::new(leak(tank::builtin_registry())), &keys, script)
     }
 
-    fn of_node<F>(name: &str, node: fn(Host) -> F) -> Subject
+    fn of_node<F>(name: &'static str, node: fn(Host) -> F) -> Subject
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
     {
@@ -88,13 +89,12 @@ impl Subject {
         let threads = fs::read_dir("/proc/self/task").unwrap().flatten();
         let children: String =
             threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-        let script = self.project.directory.join("script");
         children.split_whitespace().map(|pid| std::path::Path::new("/proc").join(pid)).find(
             |process| {
                 let read = |name| fs::read_to_string(process.join(name)).unwrap_or_default();
                 let user_ticks =
                     read("stat").split(' ').nth(13).and_then(|it| it.parse::<u64>().ok());
-                read("cmdline").contains(script.to_str().unwrap()) && user_ticks >= Some(5)
+                read("cmdline").contains(self.name) && user_ticks >= Some(5)
             },
         )
     }
@@ -102,7 +102,7 @@ impl Subject {
 
 #[test]
 fn program_that_computes_for_ever_is_killed_and_reaped() {
-    let cluster = "cluster = { hosts = 1, program = 'sh {here}/script' }";
+    let cluster = "cluster = { hosts = 1, program = 'sh {here}/cancel_program' }";
     let subject = Subject::of_programs("cancel_program", cluster, ENDLESS_LOOP);
     let process = OnceLock::new();
     subject.assert_joined_after_cancelling(&|| {
@@ -115,16 +115,16 @@ fn program_that_computes_for_ever_is_killed_and_reaped() {
 #[test]
 fn cancelled_init_does_not_change_later_runs() {
     let cluster =
-        "cluster = { hosts = 1, program = 'sleep 999', config.init = 'sh {here}/script' }";
-    let script = "i=0; while [ $i -lt 400000 ]; do i=$((i + 1)); done";
+        "cluster = { hosts = 1, program = 'sleep 999', config.init = 'sh {here}/cancel_init' }";
+    let script = "i=0; while [ $i -lt 200000 ]; do i=$((i + 1)); done";
     let subject = Subject::of_programs("cancel_init", cluster, script);
+    let digest = || subject.run(Cancellation::when(&|| false)).unwrap().outcome.digest;
+    let undisturbed = digest();
+    // The cached result of `init` is for one version of its files.
+    let file = fs::File::open(subject.project.directory.join(subject.name)).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
     subject.assert_joined_after_cancelling(&|| subject.computing_process().is_some());
-    let digest = subject.run(Cancellation::when(&|| false)).unwrap().outcome.digest;
-    let path = subject.project.directory.join("test.toml");
-    assert_eq!(
-        subject.project.run(&format!("run {} --format json", path.display())).json()["digest"],
-        digest
-    );
+    assert_eq!(digest(), undisturbed);
 }
 
 #[test]
@@ -168,16 +168,18 @@ fn task_that_never_awaits_does_not_hold_back_the_caller() {
 /// Only the crash keeps n2 from its endless loop.
 #[test]
 fn replay_that_never_ends_does_not_hold_back_the_report() {
-    let keys = "cluster = { hosts = 2, program = 'sh {here}/script {id}' }
+    let keys = "cluster = { hosts = 2, program = 'sh {here}/cancel_replay {id}' }
         fault = [{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }]";
     let script =
         format!("mkdir lock || exit 1\nsleep 1.8\n[ $1 = 1 ] || {ENDLESS_LOOP}\nsleep 999");
     let subject = Subject::of_programs("cancel_replay", keys, &script);
     let run = subject.run(Cancellation::default()).unwrap();
     let Subject { session, scenario, .. } = &subject;
-    let is_looping = || subject.computing_process().is_some();
+    let process = OnceLock::new();
+    let is_looping = || subject.computing_process().is_some_and(|it| process.set(it).is_ok());
     let needed =
         find_needed_faults(session, scenario, &Options::seed(0), &run, &is_looping).unwrap();
+    assert!(!process.get().unwrap().exists());
     // The replay has not shown that the failure needs the crash.
     assert_eq!((needed.indices, needed.is_minimal), (vec![0], false));
 }
