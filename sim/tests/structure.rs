@@ -13,7 +13,7 @@ const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["madsim"], &["sim/seed", "sim/tokio"]),
     (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog", "sim/tokio"]),
-    (&["filesystem"], &["sim/seed", "sim/programs", "sim/runner", "sim/tokio"]),
+    (&["filesystem"], &["sim/seed", "sim/images", "sim/programs", "sim/runner", "sim/tokio"]),
     (&["programs"], &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli"]),
     (&["images"], &["sim/programs"]),
     (&["compose"], &["sim/runner"]),

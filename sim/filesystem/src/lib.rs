@@ -13,6 +13,7 @@
 //! | `ordering` | the rules of the crash models |
 //! | `persistence`, `loss` | the pending operations: which a sync covers, and which a power loss drops |
 //! | `file_system` | the operations of the syscalls, with their errors |
+//! | [`resolution`] | the walk along a path |
 //! | [`flat`] | the operations of `host::Disk` |
 //! | `recording`, [`crash`] | a history of operations; enumerating its crash states, and explaining one |
 //! | [`device`] | the interface through which a simulated host adds time and faults |
@@ -56,6 +57,7 @@ mod pending_writes;
 mod persistence;
 mod ranges;
 mod recording;
+pub mod resolution;
 mod sampling;
 mod tears;
 #[cfg(test)]

@@ -1,12 +1,14 @@
 //! An opened image and the queries on its tree.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::path::{Component, Path, PathBuf};
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
+use filesystem::resolution::{LastLink, Namespace, Walk};
+use rustix::io::Errno;
+
 use crate::config::ImageConfig;
-use crate::limits::SYMLINKS;
 
 /// Identifies a node. Ids are dense and depend only on the layers. Hard links share one.
 pub type NodeId = u32;
@@ -72,14 +74,11 @@ impl Image {
         self.nodes.len()
     }
 
-    /// Finds the node at an absolute path without following any symlink.
-    pub fn lookup(&self, absolute: &Path) -> Option<NodeId> {
-        self.walk(absolute, false)
-    }
-
     /// Finds the node at an absolute path, and follows all symlinks inside the image.
     pub fn resolve(&self, absolute: &Path) -> Option<NodeId> {
-        self.walk(absolute, true)
+        let mut walk = Walk::new(self);
+        let parent = walk.find_parent(self.root(), absolute).ok()?;
+        walk.finish(parent, LastLink::Follow, false).ok()?.1.pop()
     }
 
     /// Reads the file at an absolute path, and follows all symlinks inside the image.
@@ -90,36 +89,40 @@ impl Image {
         }
     }
 
-    fn children(&self, id: NodeId) -> Option<&BTreeMap<OsString, NodeId>> {
-        match &self.node(id).kind {
-            NodeKind::Directory(children) => Some(children),
-            _ => None,
-        }
+    fn kind_at(&self, place: &[NodeId]) -> Option<&NodeKind> {
+        Some(&self.node(*place.last()?).kind)
+    }
+}
+
+impl Namespace for Image {
+    /// The nodes from the root to the file, because a directory does not know its parent.
+    type Place = Vec<NodeId>;
+    type Error = Errno;
+
+    fn root(&self) -> Vec<NodeId> {
+        vec![ROOT]
     }
 
-    fn walk(&self, path: &Path, follows_links: bool) -> Option<NodeId> {
-        let mut pending: Vec<_> = path.components().rev().collect();
-        let mut ancestors = Vec::new();
-        let mut links_followed = 0;
-        loop {
-            let current = ancestors.last().copied().unwrap_or(ROOT);
-            let Some(component) = pending.pop() else { return Some(current) };
-            let children = self.children(current)?;
-            match component {
-                Component::RootDir | Component::Prefix(_) => ancestors.clear(),
-                Component::CurDir => {}
-                Component::ParentDir => _ = ancestors.pop(),
-                Component::Normal(name) => {
-                    let id = *children.get(name)?;
-                    match &self.node(id).kind {
-                        NodeKind::Symlink(target) if follows_links => {
-                            SYMLINKS.charge(&mut links_followed, 1).ok()?;
-                            pending.extend(target.components().rev());
-                        }
-                        _ => ancestors.push(id),
-                    }
-                }
-            }
+    fn child(&self, directory: &Vec<NodeId>, name: &OsStr) -> Result<Vec<NodeId>, Errno> {
+        let Some(NodeKind::Directory(children)) = self.kind_at(directory) else {
+            return Err(Errno::NOTDIR);
+        };
+        Ok([directory, &[*children.get(name).ok_or(Errno::NOENT)?][..]].concat())
+    }
+
+    fn parent(&self, directory: &Vec<NodeId>) -> Vec<NodeId> {
+        directory[..directory.len().max(2) - 1].to_vec()
+    }
+
+    fn is_directory(&self, place: &Vec<NodeId>) -> Option<bool> {
+        Some(matches!(self.kind_at(place)?, NodeKind::Directory(_)))
+    }
+
+    fn link_target(&self, place: &Vec<NodeId>) -> Option<PathBuf> {
+        if let NodeKind::Symlink(target) = self.kind_at(place)? {
+            Some(target.clone())
+        } else {
+            None
         }
     }
 }

@@ -78,7 +78,8 @@ macro_rules! define_interpreter {
                     }
                     21 => show(file.seek(SeekFrom::End(i64::from(number % 16) - 12)).await?),
                     22 => show(file.stream_position().await?),
-                    _ => show(file.set_len(u64::from(number % 16)).await?),
+                    23 => show(file.set_len(u64::from(number % 16)).await?),
+                    _ => show(fs::symlink_metadata(path).await?.is_dir()),
                 })
             };
             let mut results = Vec::new();
@@ -96,7 +97,7 @@ define_interpreter!(run_simulated, wavetank_tokio);
 
 fn step() -> impl Strategy<Value = Step> {
     let path = || prop::sample::select(&PATHS[..]);
-    (0..24u8, path(), path(), any::<u8>())
+    (0..25u8, path(), path(), any::<u8>())
 }
 
 proptest! {
@@ -104,19 +105,33 @@ proptest! {
 
     #[test]
     fn files_behave_like_real_ones(steps in prop::collection::vec(step(), 1..120)) {
-        let steps: &'static [Step] = steps.leak();
-        let root = std::env::temp_dir().join(format!("tokio-files-{}", std::process::id()));
-        let expected: &'static [_] = really(run_real(&root, steps)).leak();
-        with_echo(move |_| async move {
-            let results = run_simulated(Path::new("root"), steps).await;
-            for ((step, result), expected) in steps.iter().zip(results).zip(expected) {
-                assert_eq!(result, *expected, "{step:?}");
-            }
-            Ok(())
-        })
-        .seeds(0..1)
-        .run();
+        assert_same_as_real("random", steps.leak());
     }
+}
+
+fn assert_same_as_real(name: &str, steps: &'static [Step]) {
+    let root = std::env::temp_dir().join(format!("tokio-files-{name}-{}", std::process::id()));
+    let expected: &'static [_] = really(run_real(&root, steps)).leak();
+    with_echo(move |_| async move {
+        let results = run_simulated(Path::new("root"), steps).await;
+        for ((step, result), expected) in steps.iter().zip(results).zip(expected) {
+            assert_eq!(result, *expected, "{step:?}");
+        }
+        Ok(())
+    })
+    .seeds(0..1)
+    .run();
+}
+
+#[test]
+fn trailing_slashes_behave_like_real_ones() {
+    let mut steps =
+        vec![(3, "d", "", 0), (10, "to_d", "d", 0), (10, "to_a", "a", 0), (10, "to_x", "x", 0)];
+    for path in ["a/", "a/.", "to_d/", "to_a/", "to_x/", "x/"] {
+        steps.extend([0, 2, 6, 7, 10, 12, 13, 14, 24].map(|kind| (kind, path, "a", 1)));
+        steps.extend([(9, "a", path, 0), (5, "a", path, 0), (5, path, "b", 0), (3, path, "", 0)]);
+    }
+    assert_same_as_real("slashes", steps.leak());
 }
 
 #[test]

@@ -38,8 +38,8 @@ fn hard_links_share_a_node_across_layers() {
     let sandbox = Sandbox::new();
     let image = sandbox.open_archive(&archive(&["a=1", "b=>a d/c=>./a", "a=2"])).unwrap();
     assert_eq!(listing(&image), "a=2 b=1 d/ d/c=1");
-    let id = image.lookup(Path::new("/b")).unwrap();
-    assert_eq!(image.lookup(Path::new("/d/c")), Some(id));
+    let id = image.resolve(Path::new("/b")).unwrap();
+    assert_eq!(image.resolve(Path::new("/d/c")), Some(id));
     let node = image.node(id);
     assert_eq!((node.permissions, node.uid, node.gid, node.link_count), (0o4750, 70, 71, 2));
     assert_eq!(image.node(ROOT).link_count, 3);
@@ -48,11 +48,12 @@ fn hard_links_share_a_node_across_layers() {
 }
 
 #[test]
-fn only_resolve_follows_symlinks() {
+fn symlinks_are_followed_inside_the_image() {
     let sandbox = Sandbox::new();
     let image = sandbox.open_archive(&archive(&["usr/bin/sh=1 bin->usr/bin loop->loop"])).unwrap();
-    assert_eq!(image.lookup(Path::new("/bin/sh")), None);
+    assert_eq!(image.resolve(Path::new("/bin/sh/.")), None);
+    assert_eq!(image.resolve(Path::new("/../..")), Some(ROOT));
     assert_eq!(image.read(Path::new("/bin/sh")).unwrap(), b"1");
-    assert_eq!(image.resolve(Path::new("/bin/..")), image.lookup(Path::new("/usr")));
+    assert_eq!(image.resolve(Path::new("/bin/..")), image.resolve(Path::new("/usr")));
     assert_eq!(image.resolve(Path::new("/loop")), None);
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use filesystem::resolution::SYMLINKS_MAX;
 use filesystem::{FileType, Inode, ROOT, Timestamp, Tree};
 
 use super::PROJECT_MTIME;
 use super::overlay::{self, LowerEntry};
-use super::path::LINKS_MAX;
 use crate::launch::{Container, Launch, VolumeSource};
 
 /// The file system that is mounted at `point`: the disk for `/`, and otherwise a tmpfs.
@@ -102,7 +102,8 @@ impl<'a> Builder<'a> {
         Builder::new(container, root)
     }
 
-    /// Returns `path` without links, and installs or creates the directories on the way.
+    /// Returns `path` without links, and installs or creates the directories on the way. Unlike
+    /// a syscall's resolution it cannot fail, because a mount point need not exist.
     fn resolve(&mut self, path: &Path) -> PathBuf {
         let mut resolved = PathBuf::from("/");
         let mut rest = path.to_path_buf();
@@ -121,7 +122,7 @@ impl<'a> Builder<'a> {
                     }
                     let target =
                         self.tree.child(parent, name).and_then(|it| self.tree[it].link_target());
-                    if let Some(target) = target.filter(|_| link_count < LINKS_MAX) {
+                    if let Some(target) = target.filter(|_| link_count < SYMLINKS_MAX) {
                         link_count += 1;
                         next = Path::new(target).join(next);
                         resolved.pop();

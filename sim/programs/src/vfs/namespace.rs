@@ -145,7 +145,7 @@ pub fn resolve_new(
     file_type: FileType,
 ) -> SysResult<Parent> {
     let parent = path::resolve_parent(ctx, dirfd, path)?;
-    if parent.lookup(ctx)?.entry.exists() {
+    if path::lookup(ctx, &parent)?.entry.exists() {
         return Err(Errno::EEXIST);
     }
     if parent.has_trailing_slash && file_type != FileType::Directory {
@@ -204,7 +204,7 @@ pub fn remove(ctx: &Context, parent: &Parent, is_rmdir: bool) -> SysResult {
         Last::DotDot => return Err(Errno::ENOTEMPTY),
         Last::Root => return Err(Errno::EBUSY),
     }
-    let place = with_inode(ctx, parent.lookup(ctx)?)?;
+    let place = with_inode(ctx, path::lookup(ctx, parent)?)?;
     let node = removable(ctx, &place, &parent.directory)?.clone();
     let file_type = node.file_type();
     let is_directory = file_type == FileType::Directory;
@@ -247,9 +247,9 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
         (Last::Name(_), _) if mode == RenameMode::NoReplace => return Err(Errno::EEXIST),
         _ => return Err(Errno::EBUSY),
     }
-    let source = with_inode(ctx, old.lookup(ctx)?)?;
+    let source = with_inode(ctx, path::lookup(ctx, old)?)?;
     let node = removable(ctx, &source, &old.directory)?;
-    let mut target = new.lookup(ctx)?;
+    let mut target = path::lookup(ctx, new)?;
     if let Entry::Real(_) = target.entry {
         target.entry = Entry::Mounted(copy_up(ctx, &target)?);
     } else if target.entry.exists() {

@@ -1,11 +1,12 @@
 //! Path resolution. A name is looked up on the mounted file systems first, then among the generated
 //! files, and then in the host's image or on the real machine. Source: path_resolution(7).
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use filesystem::resolution::{self, NAME_BYTES_MAX, Namespace, Walk};
+pub use filesystem::resolution::{Last, LastLink};
 use filesystem::{Attributes, Dentry, FileType, Inode};
 use host::NoteKind;
 
@@ -16,11 +17,6 @@ use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::PROJECT_MOUNT;
 use crate::process::credentials::Credentials;
-
-/// `NAME_MAX`.
-const NAME_BYTES_MAX: usize = 255;
-/// The most symbolic links that one resolution follows.
-pub(super) const LINKS_MAX: usize = 40;
 
 type Generator = dyn Fn(&Context) -> Vec<u8>;
 
@@ -181,106 +177,51 @@ impl Place {
     }
 }
 
-/// The last component of a path.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Last {
-    Name(OsString),
-    Dot,
-    DotDot,
-    /// The path consists of slashes.
-    Root,
-}
-
 /// A path that is resolved except for its last component.
-pub struct Parent {
-    pub directory: Place,
-    pub last: Last,
-    pub has_trailing_slash: bool,
-}
+pub type Parent = resolution::Parent<Place>;
 
-impl Parent {
-    /// Looks up the last component, without following a link.
-    pub fn lookup(&self, ctx: &Context) -> SysResult<Place> {
-        let is_removed = self.directory.entry.node().is_some_and(|node| node.link_count() == 0);
-        match &self.last {
-            Last::Name(_) if is_removed => Err(Errno::ENOENT),
-            Last::Name(name) if name.len() > NAME_BYTES_MAX => Err(Errno::ENAMETOOLONG),
-            Last::Name(name) => Ok(self.directory.child(ctx, name)),
-            Last::DotDot => Ok(self.directory.parent(ctx)),
-            Last::Dot | Last::Root => Ok(self.directory.clone()),
+impl Namespace for Context {
+    type Place = Place;
+    type Error = Errno;
+
+    fn root(&self) -> Place {
+        Place::root(self)
+    }
+
+    fn child(&self, directory: &Place, name: &OsStr) -> SysResult<Place> {
+        if directory.entry.node().is_some_and(|node| node.link_count() == 0) {
+            return Err(Errno::ENOENT);
         }
+        if name.len() > NAME_BYTES_MAX {
+            return Err(Errno::ENAMETOOLONG);
+        }
+        Ok(directory.child(self, name))
+    }
+
+    fn parent(&self, directory: &Place) -> Place {
+        directory.parent(self)
+    }
+
+    fn is_directory(&self, place: &Place) -> Option<bool> {
+        place.entry.exists().then(|| place.entry.is_directory())
+    }
+
+    fn link_target(&self, place: &Place) -> Option<PathBuf> {
+        place.entry.link_target()
+    }
+
+    fn follow_magic_link(&self, link: &Place) -> Option<Place> {
+        if let Entry::DescriptorLink(file, _) = &link.entry { Some(file.place(self)) } else { None }
+    }
+
+    fn check_searchable(&self, place: &Place) -> SysResult {
+        place.check_searchable(self)
     }
 }
 
-/// What to do if the last component of a path is a symbolic link.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum LastLink {
-    Follow,
-    Keep,
-}
-
-impl LastLink {
-    pub fn keep_if(condition: bool) -> LastLink {
-        if condition { LastLink::Keep } else { LastLink::Follow }
-    }
-}
-
-/// One resolution, which may follow links recursively.
-struct Walk<'a> {
-    ctx: &'a Context,
-    link_count: usize,
-}
-
-impl Walk<'_> {
-    fn find_parent(&mut self, start: Place, path: &Path) -> SysResult<Parent> {
-        let bytes = path.as_os_str().as_bytes();
-        let directory = if path.is_absolute() { Place::root(self.ctx) } else { start };
-        let mut parent = Parent { directory, last: Last::Root, has_trailing_slash: false };
-        for name in bytes.split(|byte| *byte == b'/').filter(|name| !name.is_empty()) {
-            let directory = match parent.last {
-                Last::Root => parent.directory,
-                _ => self.finish(parent, LastLink::Follow, false)?.1,
-            };
-            directory.check_searchable(self.ctx)?;
-            let last = match name {
-                b"." => Last::Dot,
-                b".." => Last::DotDot,
-                _ => Last::Name(OsStr::from_bytes(name).into()),
-            };
-            parent = Parent { directory, last, has_trailing_slash: false };
-        }
-        Ok(Parent { has_trailing_slash: bytes.ends_with(b"/"), ..parent })
-    }
-
-    /// Looks up the last component. Also returns the directory in which the result was looked up.
-    fn finish(
-        &mut self,
-        parent: Parent,
-        link: LastLink,
-        may_create: bool,
-    ) -> SysResult<(Parent, Place)> {
-        if may_create && parent.has_trailing_slash && matches!(parent.last, Last::Name(_)) {
-            return Err(Errno::EISDIR);
-        }
-        let mut place = parent.lookup(self.ctx)?;
-        let follows = link == LastLink::Follow || parent.has_trailing_slash;
-        if let Some(target) = follows.then(|| place.entry.link_target()).flatten() {
-            self.link_count += 1;
-            if self.link_count > LINKS_MAX {
-                return Err(Errno::ELOOP);
-            }
-            let Entry::DescriptorLink(file, _) = &place.entry else {
-                let mut next = self.find_parent(parent.directory, &target)?;
-                next.has_trailing_slash |= parent.has_trailing_slash;
-                return self.finish(next, LastLink::Follow, may_create);
-            };
-            place = file.place(self.ctx);
-        }
-        if parent.has_trailing_slash && place.entry.exists() && !place.entry.is_directory() {
-            return Err(Errno::ENOTDIR);
-        }
-        Ok((parent, place))
-    }
+/// Looks up the last component, without following a link.
+pub fn lookup(ctx: &Context, parent: &Parent) -> SysResult<Place> {
+    Walk::new(ctx).lookup(parent)
 }
 
 /// The directory `dirfd`, or the working directory.
@@ -291,12 +232,13 @@ pub fn start_of(ctx: &Context, dirfd: Fd) -> SysResult<Place> {
     Ok(ctx.file_or_path(dirfd)?.place(ctx))
 }
 
-fn begin<'a>(ctx: &'a Context, dirfd: Fd, path: &Path) -> SysResult<(Walk<'a>, Parent)> {
+fn begin<'a>(ctx: &'a Context, dirfd: Fd, path: &Path) -> SysResult<(Walk<'a, Context>, Parent)> {
+    // An empty path fails before `dirfd` is looked at.
     if path.as_os_str().is_empty() {
         return Err(Errno::ENOENT);
     }
     let start = if path.is_absolute() { Place::root(ctx) } else { start_of(ctx, dirfd)? };
-    let mut walk = Walk { ctx, link_count: 0 };
+    let mut walk = Walk::new(ctx);
     let parent = walk.find_parent(start, path)?;
     Ok((walk, parent))
 }

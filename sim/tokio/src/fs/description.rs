@@ -36,7 +36,7 @@ impl Description {
         let disk = machine.disk();
         let keeps_link = flags.intersects(OFlags::EXCL | OFlags::NOFOLLOW);
         let place =
-            disk.resolve(path, if keeps_link { LastLink::Keep } else { LastLink::Follow })?;
+            disk.resolve(path, LastLink::keep_if(keeps_link), flags.contains(OFlags::CREATE))?;
         let inode = match (place.inode, &place.dentry) {
             (Some(_), _) if flags.contains(OFlags::EXCL) => return Err(Errno::EXIST.into()),
             (Some(inode), _) => inode,

@@ -16,7 +16,7 @@ use super::paths::symlink_metadata;
 use crate::libc_hooks::metadata::metadata_of;
 use crate::machine::Machine;
 use crate::machine::disk::Disk;
-use crate::machine::disk::LastLink::{Follow, Keep};
+use crate::machine::disk::LastLink::Follow;
 
 pub async fn create_dir(path: impl AsRef<Path>) -> io::Result<()> {
     DirBuilder::new().create(path).await
@@ -55,7 +55,7 @@ impl DirBuilder {
 }
 
 fn mkdir(disk: &Disk, path: &Path, mode: u32) -> io::Result<()> {
-    let dentry = disk.resolve(path, Keep)?.dentry.ok_or(Errno::EXIST)?;
+    let dentry = disk.new_entry(path, true)?;
     let inode = |now| Inode::new(FileType::Directory, mode, now);
     disk.change(|files, now| files.create(&dentry, inode(now), now).map(drop))
 }
@@ -73,7 +73,7 @@ fn mkdir_all(disk: &Disk, path: &Path, mode: u32) -> io::Result<()> {
 
 pub async fn remove_dir(path: impl AsRef<Path>) -> io::Result<()> {
     at_path(path, |disk, path| {
-        let place = disk.resolve(path, Keep)?;
+        let place = disk.entry(path)?;
         if disk.file_type(place.inode.ok_or(Errno::NOENT)?) != FileType::Directory {
             return Err(Errno::NOTDIR.into());
         }
@@ -84,7 +84,7 @@ pub async fn remove_dir(path: impl AsRef<Path>) -> io::Result<()> {
 
 pub async fn remove_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     at_path(path, |disk, path| {
-        let place = disk.resolve(path, Keep)?;
+        let place = disk.entry(path)?;
         let inode = place.inode.ok_or(Errno::NOENT)?;
         if disk.file_type(inode) == FileType::Regular {
             return Err(Errno::NOTDIR.into());

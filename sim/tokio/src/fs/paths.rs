@@ -85,7 +85,7 @@ pub async fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 
 pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     at_path(path, |disk, path| {
-        let place = disk.resolve(path, Keep)?;
+        let place = disk.entry(path)?;
         let file_type = disk.file_type(place.inode.ok_or(Errno::NOENT)?);
         let dentry = place.dentry.filter(|_| file_type != FileType::Directory);
         disk.change(|files, now| files.remove(&dentry.ok_or(Errno::ISDIR)?, now))
@@ -96,8 +96,14 @@ pub async fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
 pub async fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let to = to.as_ref().to_owned();
     at_path(from, move |disk, from| {
-        let from = disk.resolve(from, Keep)?.dentry;
-        let (from, to) = from.zip(disk.resolve(&to, Keep)?.dentry).ok_or(Errno::BUSY)?;
+        let source = disk.entry(from)?;
+        let is_file = source.inode.is_some_and(|it| disk.file_type(it) != FileType::Directory);
+        let target = disk.entry(&to)?.dentry;
+        let needs_directory = to.as_os_str().as_encoded_bytes().ends_with(b"/");
+        let (from, to) = source.dentry.zip(target).ok_or(Errno::BUSY)?;
+        if is_file && needs_directory {
+            return Err(Errno::NOTDIR.into());
+        }
         disk.change(|files, now| files.rename(&from, &to, RenameMode::Replace, now))?;
         disk.device.on_rename();
         Ok(())
@@ -109,7 +115,7 @@ pub async fn hard_link(original: impl AsRef<Path>, link: impl AsRef<Path>) -> io
     let link = link.as_ref().to_owned();
     at_path(original, move |disk, original| {
         let inode = disk.find(original, Keep)?;
-        let dentry = disk.resolve(&link, Keep)?.dentry.ok_or(Errno::EXIST)?;
+        let dentry = disk.new_entry(&link, false)?;
         disk.change(|files, now| files.link(inode, &dentry, now))
     })
     .await
@@ -118,7 +124,7 @@ pub async fn hard_link(original: impl AsRef<Path>, link: impl AsRef<Path>) -> io
 pub async fn symlink(original: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
     let original = original.as_ref().to_owned();
     at_path(link, move |disk, link| {
-        let dentry = disk.resolve(link, Keep)?.dentry.ok_or(Errno::EXIST)?;
+        let dentry = disk.new_entry(link, false)?;
         disk.change(|files, now| {
             files.create(&dentry, Inode::symlink(original, now), now).map(drop)
         })

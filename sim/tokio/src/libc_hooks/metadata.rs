@@ -31,9 +31,8 @@ pub(super) fn simulated_statx(
     PREPARED.take().map(Ok).or_else(|| {
         let machine = super::caller().filter(|_| at == libc::AT_FDCWD)?;
         let disk = machine.mounted_disk()?;
-        let follows = flags & libc::AT_SYMLINK_NOFOLLOW == 0;
-        let last = if follows { LastLink::Follow } else { LastLink::Keep };
-        let is_simulated = path.is_relative() || disk.resolve(path, last).is_ok();
+        let last = LastLink::keep_if(flags & libc::AT_SYMLINK_NOFOLLOW != 0);
+        let is_simulated = path.is_relative() || disk.resolve(path, last, false).is_ok();
         is_simulated.then(|| Ok(statx_of(disk, disk.find(path, last)?)))
     })
 }
@@ -41,7 +40,7 @@ pub(super) fn simulated_statx(
 pub(super) fn simulated_realpath(path: &Path) -> Option<std::io::Result<OsString>> {
     let machine = super::caller()?;
     let disk = machine.mounted_disk()?;
-    let is_simulated = path.is_relative() || disk.resolve(path, LastLink::Follow).is_ok();
+    let is_simulated = path.is_relative() || disk.resolve(path, LastLink::Follow, false).is_ok();
     is_simulated.then(|| Ok(disk.canonicalize(path)?.into()))
 }
 

@@ -1,13 +1,14 @@
-//! The file system of a host, and the resolution of paths in it. Source: path_resolution(7).
+//! The file system of a host, and the resolution of paths in it.
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
 use std::time::UNIX_EPOCH;
 
 use filesystem::device::{Device, SharedFileSystem};
+pub(crate) use filesystem::resolution::LastLink;
+use filesystem::resolution::{Last, NAME_BYTES_MAX, Namespace, Parent, Walk};
 use filesystem::{
     CrashModel, Dentry, FileSystem, FileType, Inode, InodeNumber, ROOT, Timestamp, Tree,
 };
@@ -17,19 +18,11 @@ use rustix::io::Errno;
 pub(crate) const WORKING_DIRECTORY: &str = "/data";
 /// The directories of a new disk.
 const DIRECTORIES: [&str; 5] = [WORKING_DIRECTORY, "/home", "/tmp", "/var/lib", "/var/log"];
-const SYMLINKS_MAX: u32 = 40;
-const NAME_BYTES_MAX: usize = 255;
-
-/// Whether a symbolic link at the end of a path is followed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LastLink {
-    Follow,
-    Keep,
-}
 
 /// Where a path leads.
+#[derive(Clone)]
 pub(crate) struct Place {
-    /// `None` if the path ends in `.` or `..`, or is the root.
+    /// `None` for the root and after `..`. From [`Disk::entry`], also after `.`.
     pub dentry: Option<Dentry>,
     /// `None` if only the last component is missing.
     pub inode: Option<InodeNumber>,
@@ -79,19 +72,56 @@ impl Disk {
         Ok(result?)
     }
 
-    pub fn resolve(&self, path: &Path, last: LastLink) -> io::Result<Place> {
+    /// Resolves all but the last component, and leaves the rest to `finish`.
+    fn walk<T>(
+        &self,
+        path: &Path,
+        finish: impl FnOnce(Walk<'_, Names<'_>>, Parent<Place>) -> Result<T, Errno>,
+    ) -> io::Result<T> {
         let files = self.files();
-        let start = files.tree().find(Path::new(WORKING_DIRECTORY));
-        Ok(walk(files.tree(), start, path.as_os_str(), last, &mut { SYMLINKS_MAX })?)
+        let names = Names(files.tree());
+        let start = Place { dentry: None, inode: names.0.find(Path::new(WORKING_DIRECTORY)) };
+        let mut walk = Walk::new(&names);
+        let parent = walk.find_parent(start, path)?;
+        Ok(finish(walk, parent)?)
+    }
+
+    /// `may_create` is `O_CREAT`.
+    pub fn resolve(&self, path: &Path, last: LastLink, may_create: bool) -> io::Result<Place> {
+        self.walk(path, |mut walk, parent| Ok(walk.finish(parent, last, may_create)?.1))
+    }
+
+    /// The entry to remove or rename. Not even a trailing slash follows a link there.
+    pub fn entry(&self, path: &Path) -> io::Result<Place> {
+        let (mut place, parent) =
+            self.walk(path, |walk, parent| Ok((walk.lookup(&parent)?, parent)))?;
+        place.dentry.take_if(|_| parent.last == Last::Dot);
+        if parent.has_trailing_slash
+            && place.inode.is_some_and(|it| self.file_type(it) != FileType::Directory)
+        {
+            return Err(Errno::NOTDIR.into());
+        }
+        Ok(place)
+    }
+
+    /// The entry for a new directory or link, which must not exist.
+    pub fn new_entry(&self, path: &Path, is_directory: bool) -> io::Result<Dentry> {
+        self.walk(path, |walk, parent| match walk.lookup(&parent)? {
+            Place { inode: None, .. } if parent.has_trailing_slash && !is_directory => {
+                Err(Errno::NOENT)
+            }
+            Place { inode: None, dentry: Some(dentry) } => Ok(dentry),
+            _ => Err(Errno::EXIST),
+        })
     }
 
     /// The inode at `path`, which must exist.
     pub fn find(&self, path: &Path, last: LastLink) -> io::Result<InodeNumber> {
-        Ok(self.resolve(path, last)?.inode.ok_or(Errno::NOENT)?)
+        Ok(self.resolve(path, last, false)?.inode.ok_or(Errno::NOENT)?)
     }
 
     pub fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
-        let place = self.resolve(path, LastLink::Follow)?;
+        let place = self.resolve(path, LastLink::Follow, false)?;
         let inode = place.inode.ok_or(Errno::NOENT)?;
         let path_of = |inode| self.files().tree().path_of(inode).ok_or(Errno::NOENT);
         Ok(match place.dentry {
@@ -110,42 +140,34 @@ fn now() -> Timestamp {
     UNIX_EPOCH.elapsed().unwrap_or_default().into()
 }
 
-fn walk(
-    tree: &Tree,
-    start: Option<InodeNumber>,
-    path: &OsStr,
-    last: LastLink,
-    links_left: &mut u32,
-) -> Result<Place, Errno> {
-    let path = path.as_bytes();
-    let start = if *path.first().ok_or(Errno::NOENT)? == b'/' { Some(ROOT) } else { start };
-    let mut place = Place { dentry: None, inode: start };
-    let mut names = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty()).peekable();
-    while let Some(name) = names.next() {
-        let directory = place.inode.ok_or(Errno::NOENT)?;
-        if !tree[directory].is_directory() {
-            return Err(Errno::NOTDIR);
-        }
-        place = match name {
-            b"." => Place { dentry: None, inode: Some(directory) },
-            b".." => {
-                let parent = tree[directory].links().first().map_or(ROOT, |it| it.directory);
-                Place { dentry: None, inode: Some(parent) }
-            }
-            _ if name.len() > NAME_BYTES_MAX => return Err(Errno::NAMETOOLONG),
-            _ => {
-                let dentry = Dentry::new(directory, OsStr::from_bytes(name));
-                Place { inode: tree.lookup(&dentry), dentry: Some(dentry) }
-            }
-        };
-        let follows = last == LastLink::Follow || names.peek().is_some();
-        if follows && let Some(target) = place.inode.and_then(|inode| tree[inode].link_target()) {
-            *links_left = links_left.checked_sub(1).ok_or(Errno::LOOP)?;
-            place = walk(tree, Some(directory), target, LastLink::Follow, links_left)?;
-        }
+struct Names<'a>(&'a Tree);
+
+impl Namespace for Names<'_> {
+    type Place = Place;
+    type Error = Errno;
+
+    fn root(&self) -> Place {
+        Place { dentry: None, inode: Some(ROOT) }
     }
-    if path.ends_with(b"/") && place.inode.is_some_and(|inode| !tree[inode].is_directory()) {
-        return Err(Errno::NOTDIR);
+
+    fn child(&self, directory: &Place, name: &OsStr) -> Result<Place, Errno> {
+        if name.len() > NAME_BYTES_MAX {
+            return Err(Errno::NAMETOOLONG);
+        }
+        let dentry = Dentry::new(directory.inode.ok_or(Errno::NOENT)?, name);
+        Ok(Place { inode: self.0.lookup(&dentry), dentry: Some(dentry) })
     }
-    Ok(place)
+
+    fn parent(&self, directory: &Place) -> Place {
+        let parent = |inode| self.0[inode].links().first().map_or(ROOT, |it| it.directory);
+        Place { dentry: None, inode: directory.inode.map(parent) }
+    }
+
+    fn is_directory(&self, place: &Place) -> Option<bool> {
+        Some(self.0[place.inode?].is_directory())
+    }
+
+    fn link_target(&self, place: &Place) -> Option<PathBuf> {
+        self.0[place.inode?].link_target().map(PathBuf::from)
+    }
 }
