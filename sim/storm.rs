@@ -55,6 +55,7 @@ use std::sync::OnceLock;
 pub use client::{Client, Operation};
 pub use fault::Fault;
 use replay::{Role, StormInTest};
+use toml_writer::ToTomlValue;
 
 const HOSTS_ENV_VAR: &str = "WAVETANK_HOSTS";
 /// The maximum number of report lines in a failing test's panic message.
@@ -316,7 +317,8 @@ impl Storm {
         }
         command.arg("--save").arg(scenario_dir.join(format!("{name}.toml")));
         let command_line = |role| {
-            storm.command(role).iter().map(|arg| shell_quote(arg)).collect::<Vec<_>>().join(" ")
+            shlex::try_join(storm.command(role).iter().map(String::as_str))
+                .expect("arguments have no NUL")
         };
         if self.client_fn.is_some() {
             command.args(["--client", &command_line(Role::Client)]);
@@ -325,7 +327,7 @@ impl Storm {
             command.args(["--setup-command", &command_line(Role::Setup)]);
         }
         for fault in &self.faults {
-            command.args(["--fault-table", &fault.to_toml(DEFAULT_FAULT_TIME)]);
+            command.args(["--fault-table", &fault_table(fault)]);
         }
         if !self.has_default_faults && !self.simulator_args.iter().any(|arg| arg == "--calm") {
             command.arg("--calm");
@@ -377,9 +379,11 @@ impl Storm {
     }
 }
 
-/// Quotes an argument for a POSIX shell.
-fn shell_quote(arg: &str) -> String {
-    format!("'{}'", arg.replace('\'', "'\\''"))
+/// The `[[fault]]` table with which a fault reaches the simulator's process.
+fn fault_table(fault: &Fault) -> String {
+    let keys = fault.keys(DEFAULT_FAULT_TIME).into_iter();
+    let lines = keys.map(|(key, value)| format!("{key} = {}\n", value.to_toml_value()));
+    format!("[[fault]]\n{}", lines.collect::<String>())
 }
 
 /// Returns the path of the simulator binary, building it first if necessary.

@@ -96,37 +96,29 @@ impl Fault {
         self
     }
 
-    /// Returns one `[[fault]]` table. `default_when` is an unquoted time or range, such as `1s..6s`.
-    pub(crate) fn to_toml(&self, default_when: &str) -> String {
+    /// The dotted keys of its `[[fault]]` table. `default_when` is a time or a range, such as `1s..6s`.
+    pub(crate) fn keys(&self, default_when: &str) -> Vec<(&str, String)> {
         let on = match self.start {
             _ if !self.on.is_empty() => &self.on.join(","),
             Some(FaultStart::AfterEvent { .. }) => "there",
             _ => "one",
         };
-        let when = match &self.start {
-            None => toml_string(default_when),
-            Some(FaultStart::At(time)) => toml_string(&format_duration(*time)),
-            Some(FaultStart::Between(Range { start, end })) => {
-                toml_string(&format!("{}..{}", format_duration(*start), format_duration(*end)))
-            }
+        let mut keys = vec![("kind", self.kind.clone()), ("on", on.to_string())];
+        match &self.start {
+            None => keys.push(("when", default_when.to_string())),
+            Some(FaultStart::At(time)) => keys.push(("when", format_duration(*time))),
+            Some(FaultStart::Between(Range { start, end })) => keys
+                .push(("when", format!("{}..{}", format_duration(*start), format_duration(*end)))),
             Some(FaultStart::AfterEvent { name, nth }) => {
-                format!("{{ event = {}, nth = {nth} }}", toml_string(name))
+                keys.extend([("when.event", name.clone()), ("when.nth", nth.to_string())])
             }
-        };
-        let lasts = self.lasts.map_or(DEFAULT_LASTS.to_string(), format_duration);
-        let mut entries = vec![
-            ("kind", toml_string(&self.kind)),
-            ("on", toml_string(on)),
-            ("when", when),
-            ("lasts", toml_string(&lasts)),
-        ];
-        for (key, value) in &self.params {
-            entries.retain(|(other, _)| other != key);
-            entries.push((key, toml_string(value)));
         }
-        let lines: String =
-            entries.iter().map(|(key, value)| format!("{key} = {value}\n")).collect();
-        format!("[[fault]]\n{lines}")
+        keys.push(("lasts", self.lasts.map_or(DEFAULT_LASTS.to_string(), format_duration)));
+        for (key, value) in &self.params {
+            keys.retain(|(other, _)| other != key && !other.starts_with(&format!("{key}.")));
+            keys.push((key, value.clone()));
+        }
+        keys
     }
 }
 
@@ -137,13 +129,4 @@ fn format_duration(duration: Duration) -> String {
     let (unit, unit_ns) =
         units.find(|(_, unit_ns)| ns.is_multiple_of(*unit_ns)).unwrap_or(("ns", 1));
     format!("{}{unit}", ns / unit_ns)
-}
-
-fn toml_string(text: &str) -> String {
-    let escaped = text.chars().map(|c| match c {
-        '"' | '\\' => format!("\\{c}"),
-        c if c.is_control() => format!("\\u{:04x}", u32::from(c)),
-        c => c.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
 }

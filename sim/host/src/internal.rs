@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::Host;
 use crate::doc::TomlDoc;
 pub use crate::note::Refusal;
+use crate::text::is_plain_word;
 
 /// What precedes a line of a program's output in the text of its `printed` event.
 pub const PRINTED_PREFIX: &str = "prints: ";
@@ -128,6 +129,17 @@ impl std::error::Error for ProgramExit {}
 /// Whether the `place` of a value or a problem is the command line rather than a file.
 pub fn is_set_by_flag(place: &str) -> bool {
     place == crate::doc::SET_FLAG_PLACE
+}
+
+/// Quotes a word of a setting that is split like a command line. Variables and `{hosts|TEXT}` expand
+/// before the split, so all of the word must be in single quotes; shlex changes quotes within a word.
+pub fn quote_in_setting(word: &str) -> String {
+    if is_plain_word(word) { word.into() } else { format!("'{}'", word.replace('\'', "'\\''")) }
+}
+
+/// Adds the empty table `path` to `doc`.
+pub fn add_table(doc: &mut TomlDoc, path: &str, place: &str) {
+    doc.table_locations.insert(path.into(), place.into());
 }
 
 /// Copies the table `from` of `source`, with its locations, to the path `to` of `target`.

@@ -175,11 +175,15 @@ impl<R: Read> Read for Utf16Reader<R> {
 
 /// Quotes `word` for use as a shell argument, if it needs quoting.
 pub fn shell_quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./=:,%+@".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
+    if is_plain_word(word) {
         return word.to_string();
     }
-    format!("'{}'", word.replace('\'', "'\\''"))
+    shlex::Quoter::new().allow_nul(true).quote(word).expect("only NUL is refused").into_owned()
+}
+
+/// Whether `word` needs no quotes as an argument. shlex would quote `key=1,2` and `40%`.
+pub(crate) fn is_plain_word(word: &str) -> bool {
+    !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=:,%+@".contains(c))
 }
 
 #[cfg(not(without_compat))]

@@ -1,61 +1,81 @@
-//! The faults that a test gets unless it chooses its own: those of `storm/default.toml`.
+//! The faults that a test gets unless it chooses its own. New faults go last, because `--set` and the
+//! random streams refer to a fault by its position.
 
 use std::time::Duration;
 
-const DEFAULT_STORM_TOML: &str = include_str!("storm/default.toml");
-/// The comment in `default.toml` that marks the start of all faults.
-const FAULTS_START_MARKER: &str = "# Faults on any number of hosts.";
-/// The comment in `default.toml` that marks the start of the faults that need several hosts.
-const CLUSTER_FAULTS_MARKER: &str = "# Faults between two or more hosts.";
-/// The comment after those. New faults go last, because `--set` refers to a fault by its position.
-const CLUSTER_FAULTS_END_MARKER: &str = "# More faults on any number of hosts.";
+use crate::builder::Table;
 
-fn start_of(marker: &str) -> usize {
-    DEFAULT_STORM_TOML.find(marker).expect("the file has the marker")
+/// The time from boot to the first request.
+pub const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
+
+/// A fault that hits one host in `chance` of the seeds, between the first request and `load_end`.
+pub fn fault_during_load(kind: &str, load_end: Duration, lasts: &str, chance: &str) -> Table {
+    let fault = Table::of_kind(kind).set("on", "one").set("when", CLIENT_START_DELAY..load_end);
+    fault.set("lasts", lasts).set("chance", chance)
 }
 
-/// The top-level keys that precede the faults.
-pub(crate) fn preamble() -> &'static str {
-    &DEFAULT_STORM_TOML[..start_of(FAULTS_START_MARKER)]
+fn power_loss_after(event: &str, nth: &str, lasts: &str, chance: &str) -> Table {
+    let fault = Table::of_kind("power_loss").set("on", "there");
+    fault.set_all([("when.event", event), ("when.nth", nth), ("lasts", lasts), ("chance", chance)])
 }
 
-/// The default `[[fault]]` tables for `host_count` hosts. `duration` is the scenario's key of that
-/// name. Most faults start between 1 s and `duration`, so it must be at least 1 s.
-pub fn default_faults_toml(host_count: u64, duration: Duration) -> String {
-    let mut text = DEFAULT_STORM_TOML.to_string();
-    if host_count == 1 {
-        text.replace_range(
-            start_of(CLUSTER_FAULTS_MARKER)..start_of(CLUSTER_FAULTS_END_MARKER),
-            "",
-        );
+/// The default faults for `host_count` hosts. `load_end` is the scenario's `duration`.
+pub fn default_faults(host_count: u64, load_end: Duration) -> Vec<Table> {
+    let once = |kind, lasts, chance| fault_during_load(kind, load_end, lasts, chance);
+    let repeated = |kind, lasts| once(kind, lasts, "40%").set("times", "1..2");
+    let mut faults = vec![
+        repeated("crash", "20ms..500ms"),
+        repeated("power_loss", "50ms..500ms"),
+        repeated("stop", "50ms..500ms"),
+        repeated("pause", "20ms..900ms"),
+        repeated("disk_stall", "50ms..900ms"),
+        repeated("disk_slow", "100ms..2s").set("factor", "2..50"),
+        repeated("clock_step", "100ms..2s")
+            .set_all([("by", "10ms..10s"), ("direction", "forwards|backwards")]),
+        repeated("link_half_open", "100ms..2s").set("others", "nodes|clients|all"),
+        once("crash", "20ms..200ms", "15%").set("when", "0ms..50ms").heading(
+            "During the first startup: while a server creates its files, and between its first fsyncs.",
+        ),
+        power_loss_after("syncing", "1..8", "50ms..200ms", "25%"),
+        power_loss_after("synced", "9..200", "50ms..500ms", "30%").heading(
+            "Right after an fsync or a rename, where what the program has not synced shows \
+             (Pillai et al., OSDI 2014).",
+        ),
+        power_loss_after("renamed", "1..4", "50ms..200ms", "25%"),
+        power_loss_after("renamed", "5..100", "50ms..500ms", "20%"),
+        power_loss_after("dir_synced", "1..8", "50ms..200ms", "15%"),
+        once("thread_holds", "500ms..3s", "40%")
+            .set_all([("on", "each"), ("share", "5%|15%|30%"), ("longest", "32ms|256ms")])
+            .heading("Races between threads or processes."),
+    ];
+    if host_count > 1 {
+        faults.push(repeated("link_slow", "100ms..2s").set("adds", "1ms..100ms"));
+        faults.push(repeated("network_partition", "100ms..2s"));
     }
-    text[start_of(FAULTS_START_MARKER)..]
-        .replace("{duration}", &host::unit::show_duration(duration))
+    faults.extend([
+        once("link_lossy", "100ms..2s", "25%").set_all([("others", "all"), ("loss", "1%..30%")]),
+        power_loss_after("syncing", "9..400", "20ms..100ms", "60%")
+            .set_all([("when.after", "0us..200us"), ("times", "1..4")])
+            .heading("At the start of an fsync and inside it, where the most data can be lost or torn."),
+        once("connection_reset", "100ms..1500ms", "30%")
+            .set_all([("others", "all"), ("writes", "0%|5%|30%")])
+            .heading("Connections break, also between a program's `poll` and its write."),
+        Table::of_kind("compute_slow")
+            .set("on", "each")
+            .set("when", CLIENT_START_DELAY)
+            .set("lasts", load_end)
+            .set_all([("chance", "25%"), ("longest", "128us|1ms")])
+            .heading("Computation takes time, so that the other faults can fall between any two syscalls."),
+    ]);
+    faults
 }
 
-/// The tables of [`default_faults_toml`] whose kind is wanted.
-pub fn selected_default_faults_toml(
-    host_count: u64,
-    duration: Duration,
-    is_wanted: fn(&str) -> bool,
-) -> String {
-    let mut all: toml::Table =
-        default_faults_toml(host_count, duration).parse().expect("the file is valid");
-    let faults = all["fault"].as_array_mut().expect("the file has faults");
-    faults.retain(|fault| fault["kind"].as_str().is_some_and(is_wanted));
-    all.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn default_faults_fit_the_cluster_and_the_duration() {
-        let faults = |host_count| default_faults_toml(host_count, Duration::from_secs(7));
-        assert!(faults(2).contains("network_partition"));
-        assert!(!faults(1).contains("network_partition"));
-        assert!(faults(1).contains("when = \"1s..7s\""));
-        assert!(!faults(1).contains("profile ="));
-    }
+/// The faults on the names of services, which an application gets as well.
+pub(crate) fn service_faults(load_end: Duration) -> [Table; 3] {
+    let once = |kind, lasts| fault_during_load(kind, load_end, lasts, "25%");
+    [
+        once("dns_error", "100ms..2s").set("response", "servfail|nxdomain|none"),
+        once("dns_slow", "500ms..3s").set("adds", "100ms..3s"),
+        once("address_change", "20ms..500ms"),
+    ]
 }

@@ -13,7 +13,8 @@ use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-pub use crate::default_faults::selected_default_faults_toml;
+pub use crate::builder::{Table, Value};
+pub use crate::default_faults::{CLIENT_START_DELAY, default_faults, fault_during_load};
 use crate::error::Error;
 pub use crate::external_programs::has_images;
 use crate::session::Session;

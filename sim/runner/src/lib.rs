@@ -22,6 +22,7 @@ pub mod world {
 
 mod aimed_run;
 pub mod branch;
+mod builder;
 #[cfg(feature = "full")]
 pub mod cause;
 pub mod changes;

@@ -24,13 +24,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use host::settings::suggest_spelling;
-use host::text::{self, ReadError, is_toml, shell_quote};
+use host::text::{self, ReadError, is_toml};
 
 pub use incidents::IncidentEntry;
 use seed::doc::{LocatedValue, Problem, RawValue, SettingsReader, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
 use seed::scenario::{FULL_SCALE_TABLE, Scenario, translate_legacy_key};
 use suites::SUITES_DIR;
+
+use crate::builder::{Table, join_words};
 
 /// Why a scenario could not be loaded.
 #[derive(Debug)]
@@ -81,6 +83,8 @@ impl ScenarioError {
 pub struct Library {
     pub(crate) registry: &'static Registry,
     root: Option<PathBuf>,
+    /// A scenario that has no text, with the name or path under which it is loaded.
+    built: Option<(String, Table)>,
 }
 
 impl Library {
@@ -90,12 +94,17 @@ impl Library {
         let root = here.as_deref().into_iter().flat_map(Path::ancestors);
         let scenarios = Path::new(registry.home()).join("scenarios");
         let root = root.map(Path::to_path_buf).find(|dir| dir.join(&scenarios).is_dir());
-        Library { registry, root }
+        Library { registry, root, built: None }
     }
 
     /// Creates a library that has only the files compiled into the program.
     pub fn builtin(registry: &'static Registry) -> Library {
-        Library { registry, root: None }
+        Library { registry, root: None, built: None }
+    }
+
+    /// A copy in which `name_or_path` is `scenario`.
+    pub(crate) fn with_built(&self, name_or_path: &str, scenario: Table) -> Library {
+        Library { root: self.root.clone(), built: Some((name_or_path.into(), scenario)), ..*self }
     }
 
     /// The project root, if one was found.
@@ -189,12 +198,7 @@ impl Library {
     /// its program need not be installed.
     #[doc(hidden)]
     pub fn node_of_scenario(&self, name_or_path: &str) -> Option<String> {
-        let text = if is_toml(name_or_path) {
-            read_text_file(Path::new(name_or_path)).ok()?
-        } else {
-            self.read_named("scenarios", &self.registry.scenarios, name_or_path).ok()?.1
-        };
-        let doc = TomlDoc::parse(name_or_path, &text, "").ok()?;
+        let (_, doc) = self.scenario_doc(name_or_path).ok()?;
         let (mut doc, _) = self.resolve_inheritance(doc, name_or_path).ok()?;
         expand_program_shorthand(&mut doc);
         machine::scalar_value(&doc, "cluster.node")
@@ -302,26 +306,39 @@ impl Library {
         self.try_load(name_or_path, sets).map_err(ScenarioError::into_load_error)
     }
 
+    /// The file name of a scenario, and its keys as they are written.
+    fn scenario_doc(&self, name_or_path: &str) -> Result<(String, TomlDoc), ScenarioError> {
+        let is_path = is_toml(name_or_path);
+        if let Some((_, built)) = self.built.as_ref().filter(|(name, _)| name == name_or_path) {
+            // Relative paths and `{here}` mean what they would in its file.
+            let named = format!("{}/scenarios/{name_or_path}.toml", self.registry.home());
+            let file = if is_path { name_or_path } else { &named };
+            return Ok((file.into(), built.to_doc(file)));
+        }
+        let (file, text) = if is_path {
+            (name_or_path.to_string(), read_text_file(Path::new(name_or_path))?)
+        } else {
+            let found = self.read_named("scenarios", &self.registry.scenarios, name_or_path);
+            found.map_err(|error| match error {
+                LoadError::Usage(text) => ScenarioError::UnknownName(text),
+                other => other.into(),
+            })?
+        };
+        let doc = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
+        Ok((file, doc))
+    }
+
     /// Like [`Self::load`], with a more precise error.
     pub(crate) fn try_load(
         &self,
         name_or_path: &str,
         sets: &[(String, String)],
     ) -> Result<Scenario, ScenarioError> {
-        let (name, file, text) = if is_toml(name_or_path) {
-            let path = Path::new(name_or_path);
-            let name = path.file_stem().and_then(|s| s.to_str()).unwrap_or("scenario");
-            (name.to_string(), name_or_path.to_string(), read_text_file(path)?)
-        } else {
-            let found = self.read_named("scenarios", &self.registry.scenarios, name_or_path);
-            let (file, text) = found.map_err(|error| match error {
-                LoadError::Usage(text) => ScenarioError::UnknownName(text),
-                other => other.into(),
-            })?;
-            (name_or_path.to_string(), file, text)
-        };
+        let (file, mut doc) = self.scenario_doc(name_or_path)?;
+        let stem = Path::new(name_or_path).file_stem().and_then(|s| s.to_str());
+        let name = if is_toml(name_or_path) { stem.unwrap_or("scenario") } else { name_or_path };
         let here = self.directory_of(name_or_path, &file)?;
-        let doc = parse_scenario(&file, &text, &here)?;
+        doc.replace_in_values(HERE_PLACEHOLDER, &here);
         let variables = doc.children("vars");
         let (mut doc, mut directories) = self.resolve_inheritance(doc, name_or_path)?;
         directories.push(here.clone());
@@ -343,7 +360,7 @@ impl Library {
         full.set("scale", "1");
         if doc.has_table(FULL_SCALE_TABLE) {
             // Report errors in `[full]` even if full scale was not requested.
-            Scenario::read(&name, &full, self.registry).map_err(LoadError::Data)?;
+            Scenario::read(name, &full, self.registry).map_err(LoadError::Data)?;
             let model_scale = machine::scalar_value(&doc, "scale").unwrap_or_default();
             for (_, scale) in sets.iter().filter(|(key, _)| key == "scale") {
                 if *scale != "1" && *scale != model_scale {
@@ -360,7 +377,7 @@ impl Library {
         }
         let read = |doc: &TomlDoc| {
             let mut scenario =
-                Scenario::read(&name, &here::quote_directories(doc, &directories), self.registry)
+                Scenario::read(name, &here::quote_directories(doc, &directories), self.registry)
                     .map_err(LoadError::Data)?;
             variables::reject_unused(&variables, &as_written, &scenario)?;
             if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
@@ -443,13 +460,6 @@ pub(crate) fn configured_state_dir() -> Option<PathBuf> {
     std::path::absolute(std::env::var_os("WAVETANK_STATE")?).ok()
 }
 
-/// Parses a scenario whose file is in the directory `here`.
-fn parse_scenario(file: &str, text: &str, here: &str) -> Result<TomlDoc, LoadError> {
-    let mut doc = TomlDoc::parse(file, text, "").map_err(LoadError::Data)?;
-    doc.replace_in_values(HERE_PLACEHOLDER, here);
-    Ok(doc)
-}
-
 /// The directory of scenarios that recreate published incidents. They are loaded by name like any
 /// other, but `sweep all` skips them.
 const INCIDENTS_DIR: &str = "scenarios/incidents";
@@ -476,9 +486,7 @@ fn expand_program_shorthand(doc: &mut TomlDoc) {
     let Some(LocatedValue { value, place }) = doc.get("cluster.program").cloned() else { return };
     let line = match value {
         RawValue::One(line) => line,
-        RawValue::Many(words) => {
-            words.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" ")
-        }
+        RawValue::Many(words) => join_words(words),
     };
     for (key, text) in [("cluster.node", "program"), ("cluster.config.run", &line)] {
         doc.set_if_absent(
@@ -622,7 +630,7 @@ mod tests {
             }
         }
         fs::write(dir.join("loud.TOML"), "TOML").unwrap();
-        let library = Library { registry, root: Some(root.clone()) };
+        let library = Library { registry, root: Some(root.clone()), built: None };
         let text = |name: &str| library.read_named("scenarios", &[], name).unwrap().1;
         assert!((0..32).all(|n| text(&format!("mine{n}")) == "toml"));
         assert_eq!((text("loud").as_str(), library.scenario_names().len()), ("TOML", 33));

@@ -433,11 +433,9 @@ pub fn choose_plan_path(
         let Ok(text) = text::read_text_file(&root.join(path)) else {
             return !root.join(path).exists();
         };
-        let list_matches = |name: &str, values: &[String]| {
-            let line = text.lines().find(|l| l.starts_with(&format!("{name} = [")));
-            let quoted: Vec<String> = values.iter().map(|w| format!("{w:?}")).collect();
-            line.map_or(values.is_empty(), |l| l == format!("{name} = [{}]", quoted.join(", ")))
-        };
+        let doc = TomlDoc::parse("", &text, "").unwrap_or_default();
+        let list_matches =
+            |name, values: &[String]| SettingsReader::new(&doc).read_list("expect", name) == values;
         list_matches("plants", &expect.plants)
             && list_matches("sets", &expect.sets)
             && list_matches("mute", &expect.mute)
@@ -578,10 +576,10 @@ mod tests {
             }),
             ..Plan::default()
         };
-        let first = choose_plan_path(&root, &plan(&["a", "b"]), None).unwrap();
+        let first = choose_plan_path(&root, &plan(&["a", "b\"c"]), None).unwrap();
         assert_eq!(first, Path::new("faults/plans/swarm-read_fresh-7.toml"));
-        fs::write(root.join(&first), plan(&["a", "b"]).to_toml()).unwrap();
-        assert_eq!(choose_plan_path(&root, &plan(&["a", "b"]), None).unwrap(), first);
+        fs::write(root.join(&first), plan(&["a", "b\"c"]).to_toml()).unwrap();
+        assert_eq!(choose_plan_path(&root, &plan(&["a", "b\"c"]), None).unwrap(), first);
         for other in [&["b"][..], &[]] {
             let second = choose_plan_path(&root, &plan(other), None).unwrap();
             assert_eq!(second, Path::new("faults/plans/swarm-read_fresh-7-2.toml"));

@@ -14,6 +14,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::error::{Error, join_problems};
 use crate::library::{Library, configured_state_dir};
@@ -39,6 +40,12 @@ impl Session {
     /// dropped.
     pub fn with_diagnostic_sink(self, notes: fn(&str)) -> Session {
         Session { diagnostic_sink: notes, ..self }
+    }
+
+    /// A session in which `name_or_path` loads `scenario`. Worker processes cannot see it.
+    #[doc(hidden)]
+    pub fn with_built_scenario(&self, name_or_path: &str, scenario: Table) -> Session {
+        Session { library: self.library.with_built(name_or_path, scenario), ..*self }
     }
 
     /// Reports a diagnostic, which must consist of complete lines.

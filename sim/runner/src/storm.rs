@@ -1,6 +1,6 @@
-//! Writes the scenario that tests an unmodified program. Its faults come from `storm/default.toml`;
-//! the cluster, the clients and the checks come from a [`StormConfig`]. The result is an ordinary
-//! scenario file, which users can edit and pass to any command.
+//! Builds the scenario that tests an unmodified program: the default faults, and the cluster, the
+//! clients and the checks of a [`StormConfig`]. It is saved as an ordinary scenario file, which worker
+//! processes and printed commands refer to, and which users can edit.
 
 mod application;
 mod paths;
@@ -10,24 +10,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use filesystem::CrashModel;
+use host::internal::quote_in_setting;
 use host::settings::suggest_spelling;
-use host::text::shell_quote;
 
-use crate::default_faults::{self, default_faults_toml};
+use crate::builder::{Table, Value};
+use crate::default_faults::{CLIENT_START_DELAY, default_faults, service_faults};
 use crate::error::Error;
 use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
-use crate::text::quote_toml_string;
 use application::Application;
 use paths::ProjectPaths;
 pub use probe::ProbeReport;
-
-/// The time from boot to the first request. `default.toml` assumes this value.
-const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
-
-/// The faults that an application gets in addition to those of `default.toml`.
-const SERVICE_FAULTS_TOML: &str = include_str!("storm/services.toml");
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +71,7 @@ pub struct StormConfig {
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
-    /// More `[[fault]]` tables, in which `{duration}` expands as in `default.toml`.
+    /// More `[[fault]]` tables, in which `{duration}` is the time from boot to the end of the load.
     #[doc(hidden)]
     pub fault_tables: Vec<String>,
     /// A command that must succeed before the clients and the faults.
@@ -169,14 +163,7 @@ impl StormConfig {
     /// Checks that the program exists, and writes the scenario to `path` or to the session's state
     /// directory. Returns the file's path in the form that [`Session::load_scenario`] accepts.
     pub fn write_scenario(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
-        if self.application.is_none() {
-            programs::find(&shell_quote(&self.command[0])).map_err(Error::invalid_data)?;
-        }
-        self.placeholder_typo_notes().iter().for_each(|note| session.emit_diagnostic(note));
-        if self.other_hosts_command.is_some() && self.host_count == 1 {
-            session
-                .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
-        }
+        self.check_command(session)?;
         self.write_file(session, path)
     }
 
@@ -190,38 +177,55 @@ impl StormConfig {
         settings: &[(String, String)],
     ) -> Result<(String, ProbeReport), Error> {
         crate::preflight::check_machine()?;
-        let unprobed = self.write_scenario(session, path)?;
-        if self.client_command.is_some() || self.runs_test_template() {
-            return Ok((unprobed, ProbeReport::default()));
+        self.check_command(session)?;
+        let mut probed = self.clone();
+        if self.client_command.is_none() && !self.runs_test_template() {
+            let (file, scenario) = self.build(session, path)?;
+            let name = relative_to_cwd(&file);
+            let session = session.with_built_scenario(&name, scenario);
+            probed.probe_report = probe::probe_server(&session, &name, settings)?;
         }
-        let probe_report = probe::probe_server(session, &unprobed, settings)?;
-        let probed = StormConfig { probe_report, ..self.clone() };
         Ok((probed.write_file(session, path)?, probed.probe_report))
     }
 
-    fn write_file(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
-        let (path, text) = match path {
-            Some(path) => {
-                check_writable(path, "toml")?;
-                let paths = ProjectPaths::new(path.parent().unwrap_or(Path::new("")))?;
-                (path.to_path_buf(), self.scenario_toml(&paths)?)
-            }
+    fn check_command(&self, session: &Session) -> Result<(), Error> {
+        if self.application.is_none() {
+            programs::find(&quote_in_setting(&self.command[0])).map_err(Error::invalid_data)?;
+        }
+        self.placeholder_typo_notes().iter().for_each(|note| session.emit_diagnostic(note));
+        if self.other_hosts_command.is_some() && self.host_count == 1 {
+            session
+                .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
+        }
+        Ok(())
+    }
+
+    /// The path of the scenario's file, whose directory this creates, and the scenario.
+    fn build(&self, session: &Session, path: Option<&Path>) -> Result<(PathBuf, Table), Error> {
+        let path = match path {
+            Some(path) => check_writable(path, "toml").map(|()| path.to_path_buf())?,
             None => {
                 let directory = session.state_dir("storms");
                 std::fs::create_dir_all(&directory)
                     .map_err(|error| Error::io(&directory, &error))?;
-                let text = self.scenario_toml(&ProjectPaths::new(&directory)?)?;
-                // Outside a project, all storms share one directory. The hash suffix stops a later
-                // storm from overwriting a file that a printed command refers to.
-                let suffix = match session.library.root() {
-                    Some(_) => String::new(),
-                    None => format!("-{}", &short_hash(text.as_bytes())[..8]),
-                };
-                (directory.join(format!("{}{suffix}.toml", self.program_name())), text)
+                directory.join(format!("{}.toml", self.program_name()))
             }
         };
-        write_atomically(&path, &text)?;
-        Ok(relative_to_cwd(&path))
+        let paths = ProjectPaths::new(path.parent().unwrap_or(Path::new("")))?;
+        Ok((path, self.scenario(&paths)?))
+    }
+
+    fn write_file(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
+        let (mut file, scenario) = self.build(session, path)?;
+        let text = scenario.to_toml();
+        // Outside a project, all storms share one directory. The hash suffix stops a later storm from
+        // overwriting a file that a printed command refers to.
+        if path.is_none() && session.library.root().is_none() {
+            let hash = short_hash(text.as_bytes());
+            file.set_file_name(format!("{}-{}.toml", self.program_name(), &hash[..8]));
+        }
+        write_atomically(&file, &text)?;
+        Ok(relative_to_cwd(&file))
     }
 
     /// The program's file name.
@@ -243,7 +247,7 @@ impl StormConfig {
             .iter()
             .chain(&self.client_command)
             .flat_map(|word| word.split('{').skip(1));
-        let words = braced.filter_map(|rest| rest.split(['}', ':']).next());
+        let words = braced.filter_map(|rest| rest.split(['}', ':', '|']).next());
         let note = |word: &str| {
             let near = suggest_spelling(word, known).filter(|_| !known.contains(&word))?;
             Some(format!(
@@ -254,145 +258,135 @@ impl StormConfig {
         words.filter_map(note).collect()
     }
 
-    /// The text of the scenario.
-    fn scenario_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
+    fn scenario(&self, paths: &ProjectPaths) -> Result<Table, Error> {
         let load_end = CLIENT_START_DELAY + self.load_duration;
-        let duration = host::unit::show_duration(load_end);
-        let mut faults = self
-            .application
-            .as_ref()
-            .map_or(default_faults::preamble().to_string(), Application::preamble);
+        let which = if self.fault_tables.is_empty() { "the default storm" } else { "a test's" };
+        let scenario = Table::new()
+            .set("title", format!("{} under {which} faults", self.program_name()))
+            .set("duration", load_end)
+            .set("profile", "ssd_lan");
+        let mut scenario = match &self.application {
+            Some(application) => application.set_phases(scenario),
+            None => scenario
+                .set("boot", Duration::ZERO)
+                .note("Faults start together with the servers, so that they can hit the first startup. Clients start 1 s later.")
+                .set("settle", Duration::from_secs(20)),
+        };
         if !self.final_fault_only {
-            faults += &default_faults_toml(self.host_count, load_end);
+            scenario = scenario.append("fault", default_faults(self.host_count, load_end));
             if self.application.is_some() {
-                faults =
-                    format!("{faults}\n{}", SERVICE_FAULTS_TOML.replace("{duration}", &duration));
+                scenario = scenario.append("fault", service_faults(load_end));
             }
         }
-        for table in &self.fault_tables {
-            faults = format!("{}\n\n{}", faults.trim_end(), table.replace("{duration}", &duration));
+        for text in &self.fault_tables {
+            let text = text.replace("{duration}", &host::unit::show_duration(load_end));
+            let added = Table::parse(&text).map_err(|error| {
+                Error::invalid_data(format!("an added fault is invalid: {error}"))
+            })?;
+            scenario = scenario.append("fault", added.tables("fault"));
         }
-        let which = if self.fault_tables.is_empty() { "the default storm" } else { "a test's" };
-        Ok(format!(
-            "title = {}\nduration = \"{duration}\"\n{}\n\n{}\n{}\n{}",
-            quote_toml_string(&format!("{} under {which} faults", self.program_name())),
-            faults.trim_end(),
-            self.cluster_toml(paths),
-            self.workload_toml(paths)? + &self.setup_toml(paths),
-            self.checks_toml()
-        ))
+        // The setup follows the clients' workload, which keeps its position and its host names.
+        let setup =
+            self.setup_command.iter().map(|line| self.command_workload("setup", line, paths));
+        Ok(scenario
+            .set("cluster.node", "program")
+            .set("cluster.hosts", self.host_count)
+            .set_all(self.cluster_tables(paths))
+            .append("workload", [self.workload(paths)?].into_iter().chain(setup))
+            .set("check", self.checks()))
     }
 
-    fn cluster_toml(&self, paths: &ProjectPaths) -> String {
+    /// The tables below `[cluster]`, with their keys.
+    fn cluster_tables(&self, paths: &ProjectPaths) -> Vec<(String, Table)> {
         if let Some(application) = &self.application {
-            return application.cluster_toml(paths, self.crash_model.word(), self.port);
+            return application.cluster_tables(paths, self.crash_model, self.port);
         }
         let option = self.known_server().and_then(|known| known.remote_access_flag);
         let option = option.filter(|[name, _]| !self.command.iter().any(|word| word == name));
-        let arguments =
-            self.command[1..].iter().map(String::as_str).chain(option.into_iter().flatten());
-        let command =
-            std::iter::once(paths.executable(&self.command[0])).chain(arguments.map(shell_quote));
-        let files =
-            self.files_to_copy.iter().map(|mapping| shell_quote(&paths.file_mapping(mapping)));
-        let settings = [
-            ("run", join_words(command)),
-            ("others", paths.command_line(self.other_hosts_command.as_deref().unwrap_or_default())),
-            ("env", join_words(self.env.iter().map(|variable| shell_quote(variable)))),
-            ("files", join_words(files)),
-            ("crash_model", self.crash_model.word().into()),
-        ];
-        let head = format!(
-            "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",
-            self.host_count
-        );
-        head + &format_toml_assignments(&settings) + &self.project_toml(paths)
+        let mut command = paths.executable(&self.command[0]);
+        command.extend_from_slice(&self.command[1..]);
+        command.extend(option.into_iter().flatten().map(String::from));
+        let files = self.files_to_copy.iter().map(|mapping| paths.file_mapping(mapping));
+        let config = Table::new()
+            .set("run", Value::words(command))
+            .set_some("others", self.other_hosts_command.as_ref().map(|it| paths.command_line(it)))
+            .set_some("env", Some(Value::words(&self.env)))
+            .set_some("files", Some(Value::words(files)))
+            .set("crash_model", self.crash_model.word());
+        vec![("cluster.config".into(), self.in_project(config, paths))]
     }
 
-    /// The keys that accompany each command.
-    fn project_toml(&self, paths: &ProjectPaths) -> String {
-        format_toml_assignments(&[
-            ("project", paths.project_setting()),
-            ("copy_project", if self.copy_project { "on".into() } else { String::new() }),
-        ])
+    /// Adds the keys that accompany each command.
+    fn in_project(&self, table: Table, paths: &ProjectPaths) -> Table {
+        let table = table.set("project", paths.project_setting());
+        table.set_some("copy_project", self.copy_project.then_some("on"))
     }
 
-    fn workload_toml(&self, paths: &ProjectPaths) -> Result<String, Error> {
+    fn command_workload(&self, kind: &str, line: &str, paths: &ProjectPaths) -> Table {
+        self.in_project(Table::of_kind(kind).set("run", paths.command_line(line)), paths)
+    }
+
+    fn workload(&self, paths: &ProjectPaths) -> Result<Table, Error> {
         if self.runs_test_template() {
-            return Ok("[[workload]]\nkind = \"antithesis\"\n".into());
+            return Ok(Table::of_kind("antithesis"));
         }
-        let kind_keys = match &self.client_command {
-            Some(client) => {
-                let run = quote_toml_string(&paths.command_line(client));
-                let project = self.project_toml(paths);
-                format!(
-                    "kind = \"program\"\nrun = {run}\n{project}think = \"100ms..300ms\"\nwithin = \"20s\"\n"
-                )
+        let (workload, default_count) = match &self.client_command {
+            Some(line) => {
+                let workload = self.command_workload("program", line, paths);
+                (workload.set("think", "100ms..300ms").set("within", "20s"), 1)
             }
-            None => {
-                let (protocol, port) = self.infer_protocol_and_port()?;
-                let word = format!("{protocol:?}").to_lowercase();
-                let spread = if self.spread_clients { "spread = true\n" } else { "" };
-                // Replicas that may lag cannot be compared.
-                let is_linearizable = !self.allow_stale_reads
-                    && self.check_table_entries.iter().all(|(key, _)| *key != "consistency");
-                let from =
-                    if self.spread_clients && is_linearizable { "from = \"each\"\n" } else { "" };
-                let comment = |text: &String| {
-                    format!("# Left out: {}\n", text.replace(char::is_control, " "))
-                };
-                let omissions: String = self.probe_report.omissions.iter().map(comment).collect();
-                format!(
-                    "kind = \"wire_put\"\nprotocol = \"{word}\"\nport = {port}\n{spread}{from}think = \"10ms..50ms\"\n\
-                     # Each seed picks its load within these limits.\nswarm = true\nkeys = 50\n{omissions}{}",
-                    format_toml_assignments(&self.probe_report.abilities.settings())
-                )
-            }
+            None if self.spread_clients => (self.built_in_workload()?, self.host_count.max(4)),
+            None => (self.built_in_workload()?, 4),
         };
-        let built_in_count = if self.spread_clients { self.host_count.max(4) } else { 4 };
-        let clients = self.client_count.unwrap_or(if self.client_command.is_some() {
-            1
-        } else {
-            built_in_count
-        });
-        let delay = host::unit::show_duration(CLIENT_START_DELAY);
-        // The count is effectively unlimited: clients run until the load phase ends.
-        Ok(format!(
-            "[[workload]]\n{kind_keys}clients = {clients}\ndelay = \"{delay}\"\ncount = 1000000\n"
-        ))
+        Ok(workload
+            .set("clients", self.client_count.unwrap_or(default_count))
+            .set("delay", CLIENT_START_DELAY)
+            // The count is effectively unlimited: clients run until the load phase ends.
+            .set("count", 1_000_000))
     }
 
-    /// It follows the clients' workload, which keeps its position and its host names.
-    fn setup_toml(&self, paths: &ProjectPaths) -> String {
-        let Some(command) = &self.setup_command else { return String::new() };
-        let run = quote_toml_string(&paths.command_line(command));
-        let project = self.project_toml(paths);
-        format!("\n[[workload]]\nkind = \"setup\"\nrun = {run}\n{project}")
+    fn built_in_workload(&self) -> Result<Table, Error> {
+        let (protocol, port) = self.infer_protocol_and_port()?;
+        // Replicas that may lag cannot be compared.
+        let is_linearizable = !self.allow_stale_reads
+            && self.check_table_entries.iter().all(|(key, _)| *key != "consistency");
+        let workload = Table::of_kind("wire_put")
+            .set("protocol", format!("{protocol:?}").to_lowercase())
+            .set("port", u64::from(port))
+            .set_some("spread", self.spread_clients.then_some(true))
+            .set_some("from", (self.spread_clients && is_linearizable).then_some("each"))
+            .set("think", "10ms..50ms")
+            .set("swarm", true)
+            .note("Each seed picks its load within these limits.")
+            .set("keys", 50)
+            .set_all(self.probe_report.abilities.settings());
+        let omissions = self.probe_report.omissions.iter();
+        Ok(omissions.fold(workload, |table, text| table.note(&format!("Left out: {text}"))))
     }
 
-    fn checks_toml(&self) -> String {
+    fn checks(&self) -> Table {
+        let mut checks = Table::new();
         if self.runs_test_template() {
-            return format!(
-                "# The assertions and the exit codes of the commands are always checked.\n[check]\nalways = [\"no_process_crash\"]\n{}",
-                format_toml_assignments(&self.check_table_entries)
-            );
-        }
-        let reads = if self.allow_stale_reads { "\"reads_valid\"" } else { "\"linearizable\"" };
-        let mut always = vec!["\"acked_durable\"", reads];
-        always.push(match self.client_command {
-            Some(_) => "\"command_succeeds\"",
-            None => "\"no_corruption_reported\"",
-        });
-        let chance = if self.application.is_some() && !self.final_fault_only {
-            "# The final fault would restart a worker that is stuck.\nfinal_fault_chance = \"60%\"\n"
+            checks = checks
+                .heading("The assertions and the exit codes of the commands are always checked.")
+                .set("always", Value::list(["no_process_crash"]));
         } else {
-            ""
-        };
-        format!(
-            "[check]\nalways = [{}]\nservice_recovers = true\n{chance}{}",
-            always.join(", "),
-            format_toml_assignments(&self.check_table_entries)
-        )
+            let reads = if self.allow_stale_reads { "reads_valid" } else { "linearizable" };
+            let replies = match self.client_command {
+                Some(_) => "command_succeeds",
+                None => "no_corruption_reported",
+            };
+            checks = checks
+                .set("always", Value::list(["acked_durable", reads, replies]))
+                .set("service_recovers", true);
+            if self.application.is_some() && !self.final_fault_only {
+                checks = checks
+                    .set("final_fault_chance", "60%")
+                    .note("The final fault would restart a worker that is stuck.");
+            }
+        }
+        let entries = self.check_table_entries.iter();
+        entries.fold(checks, |table, (key, value)| table.set_some(key, Some(value.as_str())))
     }
 
     /// The built-in clients' protocol and port.
@@ -418,14 +412,4 @@ impl StormConfig {
             )),
         }
     }
-}
-
-fn join_words(words: impl Iterator<Item = String>) -> String {
-    words.collect::<Vec<_>>().join(" ")
-}
-
-/// Formats a TOML assignment for each non-empty value.
-fn format_toml_assignments(settings: &[(&str, String)]) -> String {
-    let set = settings.iter().filter(|(_, value)| !value.is_empty());
-    set.map(|(key, value)| format!("{key} = {}\n", quote_toml_string(value))).collect()
 }

@@ -1,5 +1,7 @@
 //! Text helpers for diagnostics and generated files.
 
+use toml_writer::{ToTomlValue, TomlStringBuilder};
+
 /// Truncates `text` to `chars_max` characters, and appends an ellipsis if it was longer.
 pub fn truncate_with_ellipsis(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
@@ -8,7 +10,7 @@ pub fn truncate_with_ellipsis(text: &str, chars_max: usize) -> String {
     }
 }
 
-/// Quotes `text` as a TOML string, which is a JSON string except that DEL is escaped too.
+/// Quotes `text` as a TOML string on one line.
 pub fn quote_toml_string(text: &str) -> String {
-    serde_json::Value::from(text).to_string().replace('\u{7f}', "\\u007f")
+    TomlStringBuilder::new(text).as_basic().to_toml_value()
 }

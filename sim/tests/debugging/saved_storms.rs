@@ -47,6 +47,23 @@ fn saved_scenario_replays_from_another_directory_and_checkout() {
 }
 
 #[test]
+fn awkward_text_reaches_the_program_from_a_saved_scenario() {
+    let project = Project::new("awkward");
+    project
+        .write_executable("it's.sh", "#!/bin/sh\nprintf '<%s>\\n' \"$@\" \"$TEXT\"; sleep 1000\n");
+    let text = "it's \"$HOME\" {x} \\ é\n''' #";
+    let flags = format!("{STORM} --hosts 2 --client true --save storm.toml --env");
+    let mut storm = project.command(&flags);
+    // The quotes of the last argument are repeated for each host.
+    storm.args([&format!("TEXT={text}"), "--", "./it's.sh", text, "", "$x {hosts|'{host}'}"]);
+    let digest = Printed::of(&mut storm).assert(0, &[]).json()["digest"].clone();
+    let run = run_from_elsewhere(&project, "storm.toml");
+    let lines = ["| <it's \"$HOME\" {x} \\ é", "| ''' #>"];
+    run.assert(0, &[&lines[..], &["| <>", "| <$x 'n1','n2'>"], &lines].concat());
+    assert_eq!(run.json()["digest"], digest);
+}
+
+#[test]
 fn origin_depends_on_the_programs_and_not_on_the_checkout() {
     let project = Project::new("origin");
     project.write_executable("server.sh", "#!/bin/sh\nsleep 1.5; exit 1\n");

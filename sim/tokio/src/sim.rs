@@ -179,6 +179,10 @@ impl Sim {
     #[track_caller]
     pub fn into_registry(self, name: &str) -> seed::registry::Registry {
         let environment = Arc::new(self.0.environment());
-        scenario::registry(&self.0, name, &environment).unwrap_or_else(|why| panic!("{why}"))
+        let (registry, scenario) =
+            scenario::build(&self.0, &environment).unwrap_or_else(|why| panic!("{why}"));
+        // A registry can hold a scenario only as the text of its file.
+        let scenarios = vec![(&*name.to_string().leak(), &*scenario.to_toml().leak())];
+        seed::registry::Registry { scenarios, ..registry }
     }
 }

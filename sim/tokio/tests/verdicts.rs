@@ -77,6 +77,14 @@ fn invalid_tests_name_their_mistake() {
     let valid = || server(Bug::None).client(client);
     assert_fails(valid().host("server", |_| async {}), &["cannot be called `server`"]);
     assert_fails(valid().set("setle", "1s"), &["settle"]);
+    for (key, value) in [("profile.disk", "1"), ("fault.0.on", "n1"), ("check.always", "[a")] {
+        assert_fails(valid().set(key, value), &[&format!("failed {key}: ")]);
+    }
+    assert_fails(
+        valid().set("check.always", "['linearisable']"),
+        &["failed check.always: ", "linearisable"],
+    );
+    assert_fails(valid().fault(Fault::crash().set("chance", "it's \"x")), &[".chance: `it's \"x`"]);
     assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
     assert_fails(valid().set("check.never_printed", "stored"), &["cannot see"]);
     let step = || Fault::new("clock_step").on("server");

@@ -1,7 +1,7 @@
 //! Quotes what `{here}` has expanded to in the settings that are split like a shell's command line, so
 //! that a scenario works in a directory with a space, a quote or `{id}` in its name.
 
-use host::text::shell_quote;
+use host::internal::quote_in_setting;
 use seed::doc::{RawValue, TomlDoc};
 
 /// The last parts of the keys that hold a command line or a list of words.
@@ -112,7 +112,7 @@ fn quote_after(prefix: &str, text: &str) -> String {
         .and_then(|it| it.strip_suffix('_'))
         .map_or(text.into(), |inner| quote_after(inner, text));
     match open_quote {
-        "" => shell_quote(&text),
+        "" => quote_in_setting(&text),
         "'" => text.replace('\'', "'\\''"),
         _ => ["\\", "\"", "$", "`"]
             .iter()

@@ -16,7 +16,9 @@ use std::path::Path;
 use host::text::is_toml;
 
 use super::copy::expand_copied_faults;
-use super::{Library, LoadError, error_at_key, parse_scenario, read_text_file, unknown_name_hint};
+use super::{
+    HERE_PLACEHOLDER, Library, LoadError, error_at_key, read_text_file, unknown_name_hint,
+};
 use seed::doc::{LocatedValue, RawValue, TomlDoc};
 
 /// The keys that describe one particular scenario, and are not inherited.
@@ -104,7 +106,8 @@ impl Library {
             })?
         };
         let directory = self.directory_of(&name_or_path, &file)?;
-        let parsed = parse_scenario(&file, &text, &directory)?;
+        let mut parsed = TomlDoc::parse(&file, &text, "").map_err(LoadError::Data)?;
+        parsed.replace_in_values(HERE_PLACEHOLDER, &directory);
         directories.borrow_mut().push(directory);
         Ok((name_or_path, parsed))
     }

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use compose::{Condition, Healthcheck, Mount, MountSource, Project, Restart, Service};
+use filesystem::CrashModel;
+use host::internal::quote_in_setting;
 use host::settings::Text;
-use host::text::shell_quote;
-use host::unit::show_duration;
 use programs::internal::ImageSettings;
 
 use super::paths::{ProjectPaths, path_from};
-use super::{format_toml_assignments, join_words};
+use crate::builder::{Table, Value, join_words};
 use crate::error::Error;
 use crate::session::Session;
 
@@ -165,42 +165,36 @@ impl Application {
         !self.test_services.is_empty()
     }
 
-    /// The top-level keys of the scenario.
-    pub fn preamble(&self) -> String {
+    /// Sets the lengths of the scenario's phases before and after the load.
+    pub fn set_phases(&self, scenario: Table) -> Table {
         let has_all_checks =
             self.project.services.iter().all(|it| it.healthcheck != Healthcheck::Disabled);
-        format!(
-            "profile = \"ssd_lan\"\n\
-             # Faults start once all services have started and are healthy, but not before this time.\n\
-             boot = \"{}\"\n\
-             # Longer than the 30 s for which a JVM caches an address.\n\
-             settle = \"40s\"\n\n",
-            show_duration(if has_all_checks { Duration::ZERO } else { BOOT_WITHOUT_HEALTHCHECK })
-        )
+        scenario
+            .set("boot", if has_all_checks { Duration::ZERO } else { BOOT_WITHOUT_HEALTHCHECK })
+            .note("Faults start once all services have started and are healthy, but not before this time.")
+            .set("settle", Duration::from_secs(40))
+            .note("Longer than the 30 s for which a JVM caches an address.")
     }
 
-    /// A service that has `client_port` becomes `n1`, which the built-in clients use.
-    pub fn cluster_toml(
+    /// The tables below `[cluster]`, with their keys. A service that has `client_port` becomes `n1`,
+    /// which the built-in clients use.
+    pub fn cluster_tables(
         &self,
         paths: &ProjectPaths,
-        crash_model: &str,
+        crash_model: CrashModel,
         client_port: Option<u16>,
-    ) -> String {
-        let mut text = format!(
-            "[cluster]\nnode = \"program\"\nhosts = {}\n\n[cluster.config]\n",
-            self.host_count()
-        );
+    ) -> Vec<(String, Table)> {
         let awaited = self.project.services.iter().filter_map(|service| service.healthy_within);
         let ready_within = awaited
             .fold(Duration::ZERO, Duration::saturating_add)
             .clamp(READY_WITHIN_MIN, SETTING_DURATION_MAX);
-        text += &format_toml_assignments(&[
-            ("project", paths.directory_setting(&self.project.directory)),
-            ("crash_model", crash_model.into()),
-            ("ready_after", show_duration(FIRST_HEALTHCHECK_DELAY)),
-            ("ready_timeout", "30s".into()),
-            ("ready_within", show_duration(ready_within)),
-        ]);
+        let config = Table::new()
+            .set("project", paths.directory_setting(&self.project.directory))
+            .set("crash_model", crash_model.word())
+            .set("ready_after", FIRST_HEALTHCHECK_DELAY)
+            .set("ready_timeout", Duration::from_secs(30))
+            .set("ready_within", ready_within);
+        let mut tables = vec![("cluster.config".to_string(), config)];
         let mut services: Vec<&Service> = self.project.services.iter().collect();
         services.sort_by_key(|it| !client_port.is_some_and(|port| it.tcp_ports.contains(&port)));
         let claimed: Vec<String> = services.iter().flat_map(|it| self.claimed_hosts(it)).collect();
@@ -209,26 +203,24 @@ impl Application {
         for service in services {
             let mut hosts = self.claimed_hosts(service);
             hosts.extend(free.by_ref().take(service.replicas as usize - hosts.len()));
-            text += &format!(
-                "\n[cluster.group.{}]\nhosts = {hosts:?}\n",
-                self.group_name(&service.name)
-            );
-            text += &self.settings_toml(service);
+            let key = format!("cluster.group.{}", self.group_name(&service.name));
+            tables.push((key, self.group(service, hosts)));
         }
-        text
+        tables
     }
 
-    fn settings_toml(&self, service: &Service) -> String {
-        let line = |words: &[String]| join_words(words.iter().map(|word| self.quote(word)));
-        let command = |words: &Option<Vec<String>>| match words {
-            Some(words) if words.is_empty() => "''".to_string(),
-            words => line(words.as_deref().unwrap_or_default()),
-        };
+    fn group(&self, service: &Service, hosts: Vec<String>) -> Table {
+        let line =
+            |words: &[String]| Vec::from_iter(words.iter().map(|it| self.quote(it))).join(" ");
+        // Docker uses the image's entrypoint unless it is replaced, even by nothing.
+        let entrypoint = service.entrypoint.as_deref();
+        let entrypoint =
+            entrypoint.map(|words| if words.is_empty() { "''".into() } else { line(words) });
         let variables: Vec<_> =
             service.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let ready = match &service.healthcheck {
-            Healthcheck::Command(words) => format!("command:{}", line(words)),
-            _ => String::new(),
+            Healthcheck::Command(words) => Some(format!("command:{}", line(words))),
+            _ => None,
         };
         let restart = match service.restart {
             Restart::No => "no".into(),
@@ -236,8 +228,7 @@ impl Application {
             Restart::OnFailure(Some(count)) => format!("on-failure:{count}"),
             Restart::Always => "always".into(),
         };
-        let grace_period =
-            service.stop_grace_period.map(|it| show_duration(it.min(SETTING_DURATION_MAX)));
+        let limited = |time: Option<Duration>| time.map(|it| it.min(SETTING_DURATION_MAX));
         let mut aliases = service.aliases.clone();
         aliases.extend(Some(service.name.clone()).filter(|name| self.group_name(name) != *name));
         let container_name = format!("{}-{}-1", self.name(), service.name);
@@ -245,39 +236,34 @@ impl Application {
             Some(container_name)
                 .filter(|name| service.replicas == 1 && name.len() <= DNS_LABEL_BYTES_MAX),
         );
-        format_toml_assignments(&[
-            ("image", service.image.clone()),
-            // Docker uses the image's entrypoint unless it is replaced, even by nothing.
-            ("entrypoint", command(&service.entrypoint)),
-            ("run", line(service.command.as_deref().unwrap_or_default())),
-            ("env", line(&variables)),
-            ("user", service.user.clone().unwrap_or_default()),
-            ("folder", service.working_dir.clone().unwrap_or_default()),
-            ("volumes", volumes_setting(service, &self.project.directory)),
-            ("hostname", service.hostname.clone().unwrap_or_default()),
-            ("aliases", aliases.join(" ")),
-            ("depends_on", self.dependencies_setting(service)),
-            ("ready", ready),
-            (
+        Table::new()
+            .set("hosts", Value::list(hosts))
+            .set_some("image", Some(service.image.as_str()))
+            .set_some("entrypoint", entrypoint)
+            .set_some("run", service.command.as_deref().map(line))
+            .set_some("env", Some(line(&variables)))
+            .set_some("user", service.user.as_deref())
+            .set_some("folder", service.working_dir.as_deref())
+            .set_some("volumes", Some(volumes_setting(service, &self.project.directory)))
+            .set_some("hostname", service.hostname.as_deref())
+            .set_some("aliases", Some(aliases.join(" ")))
+            .set_some("depends_on", Some(self.dependencies(service)))
+            .set_some("ready", ready)
+            .set_some(
                 "ready_timeout",
-                service
-                    .healthcheck_timeout
-                    .filter(|it| !it.is_zero())
-                    .map(|it| show_duration(it.min(SETTING_DURATION_MAX)))
-                    .unwrap_or_default(),
-            ),
-            ("restart", restart),
-            ("stdin_open", if service.keeps_stdin_open { "on" } else { "" }.into()),
-            ("pid_1", if service.init { "off" } else { "" }.into()),
-            ("stop_signal", service.stop_signal.clone().unwrap_or_default()),
-            ("stop_grace_period", grace_period.unwrap_or_default()),
-            ("fault_free", if self.is_test_client(service) { "on" } else { "" }.into()),
-        ])
+                limited(service.healthcheck_timeout.filter(|it| !it.is_zero())),
+            )
+            .set("restart", restart)
+            .set_some("stdin_open", service.keeps_stdin_open.then_some("on"))
+            .set_some("pid_1", service.init.then_some("off"))
+            .set_some("stop_signal", service.stop_signal.as_deref())
+            .set_some("stop_grace_period", limited(service.stop_grace_period))
+            .set_some("fault_free", self.is_test_client(service).then_some("on"))
     }
 
-    fn dependencies_setting(&self, service: &Service) -> String {
+    fn dependencies(&self, service: &Service) -> Value {
         let present = service.depends_on.iter().filter(|(name, _)| self.has_service(name));
-        join_words(present.map(|(name, condition)| {
+        Value::words(present.map(|(name, condition)| {
             let suffix = match condition {
                 Condition::Started => ":started",
                 Condition::Healthy => "",
@@ -317,7 +303,7 @@ impl Application {
                 || ["hosts", "peers"].contains(&list)
                 || self.project.services.iter().any(|it| self.group_name(&it.name) == list)
         };
-        let quoted = shell_quote(word);
+        let quoted = quote_in_setting(word);
         let mut parts = quoted.split('{');
         let start = parts.next().unwrap_or_default().to_string();
         parts.fold(start, |text, part| {
@@ -345,7 +331,7 @@ fn volumes_setting(service: &Service, directory: &Path) -> String {
                 MountSource::Bind(_) | MountSource::Volume => String::new(),
                 MountSource::Tmpfs => "tmpfs:".into(),
             };
-            shell_quote(&format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" }))
+            format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" })
         },
     )))
 }

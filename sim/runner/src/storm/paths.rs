@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use host::text::shell_quote;
+use host::internal::quote_in_setting;
 
+use crate::builder::join_words;
 use crate::error::Error;
 
 /// How much of a script the kernel reads for its `#!` line. Source: execve(2).
@@ -45,29 +46,29 @@ impl ProjectPaths {
     pub fn command_line(&self, line: &str) -> String {
         let line = line.trim_start();
         let (name, arguments) = line.split_at(line.find(char::is_whitespace).unwrap_or(line.len()));
-        if name.is_empty() || shell_quote(name) != name {
+        if name.is_empty() || quote_in_setting(name) != name {
             return line.to_string();
         }
-        self.executable(name) + arguments
+        join_words(self.executable(name)) + arguments
     }
 
-    /// Returns the quoted words that start the program `name` without the user's `PATH`, if that
+    /// Returns the words that start the program `name` without the user's `PATH`, if that
     /// leads into the project or a virtualenv. Other commands keep their name, because another
     /// machine has them elsewhere.
-    pub fn executable(&self, name: &str) -> String {
-        let quoted = shell_quote(name);
-        let Ok(path) = programs::find_in(&quoted, &self.project) else { return quoted };
+    pub fn executable(&self, name: &str) -> Vec<String> {
+        let Ok(path) = programs::find_in(&quote_in_setting(name), &self.project) else {
+            return vec![name.into()];
+        };
+        let relative = |path: &Path| path_from(&self.project, path).display().to_string();
         let is_own = is_in_virtualenv(&path) || self.contains(&path);
         let is_relative = name.contains('/') && !name.starts_with('/');
-        let command = if is_own && !is_relative { self.quoted_path(&path) } else { quoted };
         let interpreter = env_interpreter(&path)
             .and_then(|name| programs::find_in(&name, &self.project).ok())
             .filter(|interpreter| is_in_virtualenv(interpreter));
         match interpreter {
-            Some(interpreter) => {
-                format!("{} {}", self.quoted_path(&interpreter), self.quoted_path(&path))
-            }
-            None => command,
+            Some(interpreter) => vec![relative(&interpreter), relative(&path)],
+            None if is_own && !is_relative => vec![relative(&path)],
+            None => vec![name.into()],
         }
     }
 
@@ -83,10 +84,6 @@ impl ProjectPaths {
 
     fn contains(&self, path: &Path) -> bool {
         path.starts_with(&self.project) && !is_system_directory(&self.project)
-    }
-
-    fn quoted_path(&self, path: &Path) -> String {
-        shell_quote(&path_from(&self.project, path).to_string_lossy())
     }
 }
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use host::internal::quote_in_setting;
 use host::settings::Setting;
-use host::text::shell_quote;
 
 use super::control::FaultControl;
 
@@ -27,7 +27,7 @@ impl Setting for NodeSettingOverrides {
     }
 
     fn show(&self) -> String {
-        let pairs = self.0.iter().map(|(key, value)| format!("{key}={}", shell_quote(value)));
+        let pairs = self.0.iter().map(|(key, value)| format!("{key}={}", quote_in_setting(value)));
         pairs.collect::<Vec<_>>().join(" ")
     }
 }

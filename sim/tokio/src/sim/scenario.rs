@@ -1,11 +1,10 @@
 //! Turns a test into an ordinary scenario, and a registry with the code that it names.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::unit::show_duration;
-use runner::internal::selected_default_faults_toml;
-use runner::text::quote_toml_string;
+use runner::internal::{Table, Value, default_faults, fault_during_load};
 use seed::registry::{Definition, Registry};
 
 use super::applicable::check_applies;
@@ -18,34 +17,11 @@ use super::spec::{START_DELAY, Spec};
 use crate::machine::Environment;
 use crate::machine::names::HostNames;
 
-/// Replaces the default fault `clock_step`.
-const CLOCK_FAULT: &str = r#"
-[[fault]]
-kind = "clock_drift"
-on = "one"
-lasts = "1s..5s"
-by = "0.05%|1%"
-direction = "fast|slow"
-chance = "40%"
-"#;
-
-/// Makes replies arrive after a client's timeout. The other default faults delay only what servers
-/// send to each other.
-const LATE_REPLY_FAULT: &str = r#"
-[[fault]]
-kind = "link_slow"
-on = "one"
-others = "clients"
-lasts = "100ms..2s"
-adds = "1ms..500ms"
-chance = "25%"
-"#;
-
-pub(super) fn registry(
+/// The registry has no scenario.
+pub(super) fn build(
     spec: &Spec,
-    name: &str,
     environment: &Arc<Environment>,
-) -> Result<Registry, String> {
+) -> Result<(Registry, Table), String> {
     validate(spec, &environment.names)?;
     let spec = Arc::new(spec.clone());
     let clients = Clients { spec: spec.clone(), environment: environment.clone() };
@@ -58,19 +34,29 @@ pub(super) fn registry(
     ];
     let workloads: Vec<_> =
         workloads.into_iter().filter(|(count, _)| *count > 0).map(|(_, it)| it).collect();
-    let mut text = keys_toml(&spec);
-    text.extend(workloads.iter().map(|it| format!("\n[[workload]]\nkind = \"{}\"\n", it.word)));
-    text += &faults_toml(&spec, &environment.names);
-    Ok(Registry {
+    let mut scenario = keys(&spec)
+        .append("workload", workloads.iter().map(|it| Table::of_kind(it.word)))
+        .append("fault", faults(&spec, &environment.names));
+    for (key, text) in &spec.settings {
+        if !scenario.can_set(key) {
+            return Err(format!(
+                "{key}: `Sim::set` cannot replace a table, or set a part of another value"
+            ));
+        }
+        let value =
+            if text.starts_with('[') { Value::parse(text) } else { Ok(text.as_str().into()) };
+        scenario = scenario.set(key, value.map_err(|error| format!("{key}: {}", error.message()))?);
+    }
+    let registry = Registry {
         nodes: vec![server::definition(spec.mains.clone(), environment.clone())],
         workloads,
         faults: faults::words().into_iter().filter(|it| check_applies(it.word).is_ok()).collect(),
         checks: checks::definitions().into_iter().chain([CHECK]).collect(),
         measures: checks::metric_descriptions(),
-        scenarios: vec![(name.to_string().leak(), text.leak())],
         home: "wavetank",
         ..Registry::default()
-    })
+    };
+    Ok((registry, scenario))
 }
 
 fn validate(spec: &Spec, names: &HostNames) -> Result<(), String> {
@@ -97,7 +83,7 @@ fn validate(spec: &Spec, names: &HostNames) -> Result<(), String> {
     Ok(())
 }
 
-fn keys_toml(spec: &Spec) -> String {
+fn keys(spec: &Spec) -> Table {
     let describe = |(number, name): (u64, &String)| match format!("n{number}") {
         host if host == *name => host,
         host => format!("{host} ({name})"),
@@ -108,53 +94,51 @@ fn keys_toml(spec: &Spec) -> String {
     } else {
         spec.script_time_limit() + START_DELAY
     };
-    let defaults = [
-        ("title", format!("hosts {}", hosts.join(", "))),
-        ("profile", "ssd_lan".into()),
-        ("boot", "0s".into()),
-        ("duration", show_duration(START_DELAY + load)),
-        ("settle", "20s".into()),
-        ("cluster.node", server::NODE_NAME.into()),
-        ("cluster.hosts", hosts.len().to_string()),
-    ];
-    let mut keys: BTreeMap<&str, String> =
-        defaults.iter().map(|(key, value)| (*key, quote_toml_string(value))).collect();
-    if spec.clients.is_empty() {
-        keys.insert("check.final_fault", quote_toml_string("none"));
-        keys.insert("check.service_recovers", "false".into());
-    } else {
-        keys.insert("check.always", r#"["acked_durable", "linearizable"]"#.into());
-        keys.insert("check.service_recovers", "true".into());
-    }
+    let has_clients = !spec.clients.is_empty();
+    let mut keys = Table::new()
+        .set("title", format!("hosts {}", hosts.join(", ")))
+        .set("profile", "ssd_lan")
+        .set("boot", Duration::ZERO)
+        .set("duration", START_DELAY + load)
+        .set("settle", Duration::from_secs(20))
+        .set("cluster.node", server::NODE_NAME)
+        .set("cluster.hosts", hosts.len() as u64)
+        .set_some(
+            "check.always",
+            has_clients.then(|| Value::list(["acked_durable", "linearizable"])),
+        )
+        .set_some("check.final_fault", (!has_clients).then_some("none"))
+        .set("check.service_recovers", has_clients);
     // The loader rejects a variable that no key mentions, and cannot see calls of `Host::variable`.
     let variables = spec.settings.keys().filter_map(|key| key.strip_prefix("vars."));
     let placeholders: Vec<_> = variables.map(|name| format!("{{{name}}}")).collect();
     if !placeholders.is_empty() {
-        let about = format!("The hosts can read {}.", placeholders.join(", "));
-        keys.insert("about", quote_toml_string(&about));
+        keys = keys.set("about", format!("The hosts can read {}.", placeholders.join(", ")));
     }
-    keys.extend(spec.settings.iter().map(|(key, value)| {
-        (
-            key.as_str(),
-            if value.starts_with('[') { value.clone() } else { quote_toml_string(value) },
-        )
-    }));
-    keys.iter().map(|(key, value)| format!("{key} = {value}\n")).collect()
+    keys
 }
 
-fn faults_toml(spec: &Spec, names: &HostNames) -> String {
+fn faults(spec: &Spec, names: &HostNames) -> Vec<Table> {
     let end = START_DELAY + spec.duration();
-    let when = format!("{}..{}", show_duration(START_DELAY), show_duration(end));
-    let mut text = String::new();
+    let mut faults = Vec::new();
     if spec.has_default_faults() {
-        let applies = |kind: &str| check_applies(kind).is_ok();
-        text = selected_default_faults_toml(spec.mains.len() as u64, end, applies);
-        text.extend([CLOCK_FAULT, LATE_REPLY_FAULT].map(|it| format!("{it}when = \"{when}\"\n")));
+        faults = default_faults(spec.mains.len() as u64, end);
+        faults.retain(|fault| fault.get("kind").is_some_and(|kind| check_applies(&kind).is_ok()));
+        faults.extend([
+            // It replaces `clock_step`.
+            fault_during_load("clock_drift", end, "1s..5s", "40%")
+                .set_all([("by", "0.05%|1%"), ("direction", "fast|slow")]),
+            // Replies arrive after a client's timeout. The other default faults delay only what
+            // servers send to each other.
+            fault_during_load("link_slow", end, "100ms..2s", "25%")
+                .set_all([("others", "clients"), ("adds", "1ms..500ms")]),
+        ]);
     }
+    let when = format!("{}..{}", show_duration(START_DELAY), show_duration(end));
     for mut fault in spec.faults.iter().cloned() {
         fault.on =
             fault.on.into_iter().map(|name| names.canonical(&name).unwrap_or(name)).collect();
-        text += &fault.to_toml(&when);
+        faults.push(Table::new().set_all(fault.keys(&when)));
     }
-    text
+    faults
 }

@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) use runner::internal::CLIENT_START_DELAY as START_DELAY;
+
 use super::client::Client;
 use super::cluster::Cluster;
 use super::error::{Result, UserFn};
@@ -13,8 +15,6 @@ use super::server::Host;
 use crate::machine::Environment;
 use crate::machine::names::HostNames;
 
-/// The time from the boot to the first request. The default faults assume this value.
-pub(super) const START_DELAY: Duration = Duration::from_secs(1);
 const DEFAULT_DURATION: Duration = Duration::from_secs(5);
 const SCRIPT_OVERTIME: Duration = Duration::from_secs(300);
 

@@ -35,9 +35,11 @@ pub(super) fn run(spec: Spec) -> TestResult {
     let environment = Arc::new(Environment { captures_output: true, ..spec.environment() });
     let test_name = std::thread::current().name().filter(|it| *it != "main").map(String::from);
     let name = test_name.as_deref().unwrap_or("test").replace("::", "-");
-    let registry = seed::run::leak(scenario::registry(&spec, &name, &environment)?);
+    let (registry, scenario) = scenario::build(&spec, &environment)?;
+    let registry = seed::run::leak(registry);
     let mut session = Session::new(registry);
     session.library = Library::builtin(registry);
+    let session = session.with_built_scenario(&name, scenario);
     session.load_scenario(&name, &[]).map_err(|error| without_file_names(&error.message))?;
     let test = Test { session, name, test_name, directory: output_directory() };
     runner::hash::identify_executable_by_metadata();

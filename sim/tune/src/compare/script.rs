@@ -7,8 +7,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host::unit::{nanos, show_duration, show_duration_range};
-use kernel::internal::run_seed;
+use host::unit::{nanos, show_duration};
+use kernel::internal::{Table, run_seed};
 use kernel::outcome::Outcome;
 use kernel::run::Options;
 use serde::{Deserialize, Serialize};
@@ -112,36 +112,21 @@ impl LeaderKillSchedule {
         system: &TunableSystem,
         timing: RaftTiming,
     ) -> String {
-        let [boot, duration, down, heartbeat, tick] = [
-            self.startup_duration(),
-            self.load_duration(),
-            self.downtime(),
-            timing.heartbeat,
-            timing.tick,
-        ]
-        .map(show_duration);
-        let tables = load.scenario_tables(clients, 100_000_000);
-        let election = show_duration_range(timing.election_timeout);
         let kill = |number| {
-            let when = show_duration(self.kill_time(number));
-            format!(
-                "\n[[fault]]\nkind = \"crash\"\non = \"leader\"\nwhen = \"{when}\"\nlasts = \"{down}\"\n"
-            )
+            let crash = Table::of_kind("crash").set("on", "leader");
+            crash.set("when", self.kill_time(number)).set("lasts", self.downtime())
         };
-        let system_config = system.format_store_config();
-        let kills: String = (0..self.kills).map(kill).collect();
-        format!(
-            r#"title = "Steady writes, then leaders are killed"
-profile = "machine.toml"
-boot = "{boot}"
-duration = "{duration}"
-
-{tables}heartbeat = "{heartbeat}"
-election_timeout = "{election}"
-tick = "{tick}"
-snapshot_every = 1000000000
-{system_config}{kills}"#
-        )
+        let config = system.store_config.iter();
+        load.scenario("Steady writes, then leaders are killed", clients, 100_000_000)
+            .set("boot", self.startup_duration())
+            .set("duration", self.load_duration())
+            .set("cluster.config.heartbeat", timing.heartbeat)
+            .set("cluster.config.election_timeout", timing.election_timeout)
+            .set("cluster.config.tick", timing.tick)
+            .set("cluster.config.snapshot_every", 1_000_000_000)
+            .set_all(config.map(|(key, value)| (format!("cluster.config.{key}"), *value)))
+            .append("fault", (0..self.kills).map(kill))
+            .to_toml()
     }
 
     /// Simulates one seed of the scenario in `dir`, and returns its metrics.

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use host::unit::{Size, parse_duration_with_hint, show_duration, show_size};
+use kernel::internal::{Table, Value};
 use kernel::profile::Hardware;
 
 use super::latency::{fsync_latency_at_quantile, round_trip_at_quantile};
@@ -80,38 +81,28 @@ impl ClusterAndWriteLoad {
         }
     }
 
-    /// Returns the scenario's TOML tables for this cluster and a total of `writes` writes. The text
-    /// ends in `[cluster.config]`, so the caller can append more of its keys.
-    pub(crate) fn scenario_tables(&self, clients: ClientPacing, writes: u64) -> String {
+    /// A scenario with this cluster and a total of `writes` writes.
+    pub(crate) fn scenario(&self, title: &str, clients: ClientPacing, writes: u64) -> Table {
         let [soonest, pace, latest] =
-            [3, 4, 5].map(|quarters| show_duration(clients.write_interval * quarters / 4));
-        let count = clients.client_count;
-        let value = show_size(self.value_size);
-        let members = self.member_count;
-        format!(
-            r#"[[workload]]
-kind = "kv_write"
-clients = {count}
-count = {writes}
-value = "{value}"
-keys = "shared"
-think = "{soonest}..{latest}"
-paced = "on"
-connects_first = "on"
-stagger = "{pace}"
-within = "10min"
-
-[check]
-always = ["election_safety"]
-
-[cluster]
-node = "{STORE_NODE_NAME}"
-hosts = {members}
-
-[cluster.config]
-max_value = "{VALUE_BYTES_MAX}B"
-"#
-        )
+            [3, 4, 5].map(|quarters| clients.write_interval * quarters / 4);
+        let workload = Table::of_kind("kv_write")
+            .set("clients", clients.client_count)
+            .set("count", writes)
+            .set("value", self.value_size)
+            .set("keys", "shared")
+            .set("think", soonest..latest)
+            .set("paced", "on")
+            .set("connects_first", "on")
+            .set("stagger", pace)
+            .set("within", "10min");
+        Table::new()
+            .set("title", title)
+            .set("profile", "machine.toml")
+            .append("workload", [workload])
+            .set("check.always", Value::list(["election_safety"]))
+            .set("cluster.node", STORE_NODE_NAME)
+            .set("cluster.hosts", self.member_count)
+            .set("cluster.config.max_value", format!("{VALUE_BYTES_MAX}B"))
     }
 }
 

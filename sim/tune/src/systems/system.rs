@@ -95,11 +95,6 @@ pub struct TunableSystem {
 }
 
 impl TunableSystem {
-    /// Formats `store_config` as lines of `[cluster.config]`.
-    pub(crate) fn format_store_config(&self) -> String {
-        self.store_config.iter().map(|(key, value)| format!("{key} = \"{value}\"\n")).collect()
-    }
-
     /// Parses the current settings from `--now`.
     pub(crate) fn parse_current_timing(
         &self,

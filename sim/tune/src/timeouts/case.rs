@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use host::unit::{Size, show_duration, show_duration_range, show_size};
-use kernel::text::quote_toml_string;
+use kernel::internal::{Table, Value};
 
 use super::disruption::TolerableFault;
 use crate::machine::constants::ProfileConstants;
@@ -211,48 +211,34 @@ impl ClusterToTune {
     }
 
     fn scenario_toml(&self, test: &TestCondition) -> String {
-        let when = show_duration(self.warm_up_time());
+        let fault =
+            |kind| Table::of_kind(kind).set("on", "leader").set("when", self.warm_up_time());
         let (title, fault) = match test {
-            TestCondition::NoFaults => {
-                ("Checks for elections when nothing fails".to_string(), Vec::new())
-            }
-            TestCondition::LeaderCrash => {
-                ("The leader crashes".to_string(), vec![("kind", "crash".to_string())])
-            }
+            TestCondition::NoFaults => ("Checks for elections when nothing fails".into(), None),
+            TestCondition::LeaderCrash => ("The leader crashes".into(), Some(fault("crash"))),
             TestCondition::Disruption(_, disruption) => {
-                let mut keys = vec![
-                    ("kind", disruption.fault_name.clone()),
-                    ("lasts", show_duration(disruption.duration)),
-                ];
-                keys.extend(
-                    disruption
-                        .fault_params
-                        .iter()
-                        .map(|(key, value)| (key.as_str(), value.clone())),
-                );
-                (format!("Checks whether {disruption} causes an election"), keys)
+                let params =
+                    disruption.fault_params.iter().map(|(key, value)| (key, value.as_str()));
+                let fault = fault(&disruption.fault_name).set("lasts", disruption.duration);
+                (
+                    format!("Checks whether {disruption} causes an election"),
+                    Some(fault.set_all(params)),
+                )
             }
         };
-        let mut text =
-            format!("title = {}\nprofile = \"machine.toml\"\n\n", quote_toml_string(&title));
-        text += &self.load.scenario_tables(self.client_pacing(), self.writes_to_issue(test));
         let connect_timeout_ms =
             (2 * round_trip_at_quantile(&self.host_profile.hardware, P100_PPM))
                 .as_millis()
                 .clamp(200, 60_000);
-        text += &format!("dial_timeout = \"{connect_timeout_ms}ms\"\n");
-        text += &self.system.format_store_config();
-        if !fault.is_empty() {
-            text += "\n[[fault]]\n";
-            text.extend(
-                fault.iter().map(|(key, value)| format!("{key} = {}\n", quote_toml_string(value))),
-            );
-            text +=
-                if fault.iter().any(|(key, _)| *key == "on") { "" } else { "on = \"leader\"\n" };
-            text += &format!("when = \"{when}\"\n");
-        }
-        text += "\n[shows]\nsymptoms = [\"reelections >= 1\"]\n";
-        text + "\n[measure]\ncolumns = [\"reelections\", \"no_leader_max\", \"no_ack_max\", \
-                \"write_p99\"]\n"
+        let config = self.system.store_config.iter();
+        let columns = ["reelections", "no_leader_max", "no_ack_max", "write_p99"];
+        self.load
+            .scenario(&title, self.client_pacing(), self.writes_to_issue(test))
+            .set("cluster.config.dial_timeout", format!("{connect_timeout_ms}ms"))
+            .set_all(config.map(|(key, value)| (format!("cluster.config.{key}"), *value)))
+            .append("fault", fault)
+            .set("shows.symptoms", Value::list(["reelections >= 1"]))
+            .set("measure.columns", Value::list(columns))
+            .to_toml()
     }
 }
