@@ -268,7 +268,7 @@ impl StormConfig {
         let mut scenario = match &self.application {
             Some(application) => application.set_phases(scenario),
             None => scenario
-                .set("boot", Duration::ZERO)
+                .set("boot", "0s")
                 .note("Faults start together with the servers, so that they can hit the first startup. Clients start 1 s later.")
                 .set("settle", Duration::from_secs(20)),
         };

@@ -98,7 +98,7 @@ fn keys(spec: &Spec) -> Table {
     let mut keys = Table::new()
         .set("title", format!("hosts {}", hosts.join(", ")))
         .set("profile", "ssd_lan")
-        .set("boot", Duration::ZERO)
+        .set("boot", "0s")
         .set("duration", START_DELAY + load)
         .set("settle", Duration::from_secs(20))
         .set("cluster.node", server::NODE_NAME)
