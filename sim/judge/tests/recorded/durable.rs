@@ -141,6 +141,20 @@ fn queues_and_partitions() {
 }
 
 #[test]
+fn a_queue_may_deliver_at_least_once() {
+    for (short, expected) in [
+        ("enqueue 1; !drain nil -> [1 1]", "valid 1/1/0"),
+        ("enqueue 1; dequeue nil -> 1; !drain nil -> [1]", "valid 1/1/0"),
+        ("enqueue 1; !dequeue nil -> 1; !dequeue nil -> 1; !dequeue nil", "valid 1/1/0"),
+        // A second delivery does not stand in for another value, or for an enqueue.
+        ("enqueue 1; enqueue 2; !drain nil -> [1 1]", "violated lost 2/1/1"),
+        ("enqueue 1; -enqueue 2; !drain nil -> [1 1 2]", "violated unexpected 1/1/0"),
+    ] {
+        assert_durability_summary(short, expected);
+    }
+}
+
+#[test]
 fn final_reads_have_no_duplicates_or_unwritten_values() {
     let send = "send [[:send :k 5]] -> [[:send :k [0 5]]]";
     for (short, anomaly) in [
@@ -151,8 +165,6 @@ fn final_reads_have_no_duplicates_or_unwritten_values() {
         (r#"append "a"; !get nil -> "ab""#, "unexpected"),
         ("put [1 5]; !range [nil nil] -> [[1 5] [1 5]]", "duplicate"),
         ("put [1 5]; !range [nil nil] -> [[1 5] [2 5]]", "unexpected"),
-        ("enqueue 1; !drain nil -> [1 1]", "duplicate"),
-        ("enqueue 1; dequeue nil -> 1; !drain nil -> [1]", "duplicate"),
         (&format!("{send}; !poll [[:poll {{:k [[0 5] [1 5]]}}]]"), "duplicate"),
         (&format!("{send}; !poll [[:poll {{:k [[0 5] [1 6]]}}]]"), "unsent"),
     ] {

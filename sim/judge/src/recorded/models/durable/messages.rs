@@ -1,7 +1,10 @@
 //! Durability of queues and kafka partitions. Reading consumes messages, so a message that any `ok`
 //! dequeue or poll delivered counts as read back. One that was never delivered is lost if the final
 //! reads should have reached it. A later delivery would undo that, so these findings hold only at
-//! the end of a history. A final read must not deliver a message more often than it was sent.
+//! the end of a history.
+//!
+//! A queue may deliver a value again, as one with at-least-once delivery does after a restart. A
+//! record at more offsets than it has sends is a duplicated append, which is a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +62,7 @@ impl<'a> DurabilityChecker<'a> {
     pub(super) fn check_queue(&mut self) -> Result<(), String> {
         let QueueOps {
             mut enqueues,
-            mut deliveries,
+            deliveries,
             emptying_final_reads,
             max_indeterminate_taken,
             non_final_indeterminate,
@@ -69,21 +72,13 @@ impl<'a> DurabilityChecker<'a> {
             enqueued_at.entry(enqueue.input).or_default().push(enqueue.op.invoke_position);
         }
         let mut unclaimed: BTreeMap<&Datum, usize> = BTreeMap::new();
-        deliveries.sort_by_key(|(i, _)| self.precedence.completed_at[*i]);
         for (i, value) in deliveries {
-            let delivered = unclaimed.entry(value).or_default();
-            *delivered += 1;
+            *unclaimed.entry(value).or_default() += 1;
             let view = &self.views[i];
-            let (name, why) = match count_before(enqueued_at.get(value), view) {
-                _ if !view.op.is_final => continue,
-                0 => ("unexpected", "and never enqueued"),
-                enqueued if enqueued < *delivered => {
-                    ("duplicate", "more often than it was enqueued")
-                }
-                _ => continue,
-            };
-            let text = format!("{} was dequeued {why}", abbreviated_edn(value));
-            self.outcome.add_finding(view.make_finding(name, text));
+            if view.op.is_final && count_before(enqueued_at.get(value), view) == 0 {
+                let text = format!("{} was dequeued and never enqueued", abbreviated_edn(value));
+                self.outcome.add_finding(view.make_finding("unexpected", text));
+            }
         }
         enqueues.retain(|i| self.views[*i].status == Status::Ok);
         enqueues.sort_by_key(|i| self.precedence.completed_at[*i]);
