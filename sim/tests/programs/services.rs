@@ -235,6 +235,29 @@ fn initial_files_keep_directories_modes_and_links() {
 }
 
 #[test]
+fn copies_of_read_only_files_are_writable() {
+    let script = "echo more >> data && echo more >> /single && touch inner/new && rm inner/old &&
+        stat -c '%n %a' . data tool inner inner/new /single; sleep 99";
+    let files = "files = 'seed:/data seed/data:/single'";
+    let directory = write_services("service_read_only", "", (script, files), IDLE);
+    let seed = directory.join("seed");
+    fs::create_dir_all(seed.join("inner")).unwrap();
+    for name in ["data", "tool", "inner/old"] {
+        fs::write(seed.join(name), "text").unwrap();
+    }
+    let chmod = |modes: &[(&str, u32)]| {
+        for (name, mode) in modes {
+            fs::set_permissions(seed.join(name), fs::Permissions::from_mode(*mode)).unwrap();
+        }
+    };
+    chmod(&[("data", 0o444), ("tool", 0o550), ("inner", 0o500), (".", 0o555)]);
+    let lines = [". 755", "data 644", "tool 750", "inner 700", "inner/new 644", "/single 644"];
+    assert_output(&directory, "run s.toml --logs", 0, &lines);
+    // The next run of this test must be able to remove the directory.
+    chmod(&[(".", 0o755), ("inner", 0o755)]);
+}
+
+#[test]
 fn a_missing_client_is_the_only_error() {
     let top =
         "workload = [{ kind = 'program', run = './missing' }, { kind = 'setup', run = 'true' }]";

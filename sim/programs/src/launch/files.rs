@@ -114,7 +114,9 @@ impl TreeCopy<'_> {
     /// Only the last component of `source` may be a link. Sockets and devices are skipped.
     fn add(&mut self, source: &Path, path: PathBuf) -> io::Result<()> {
         let metadata = source.symlink_metadata()?;
-        let permissions = portable_permissions(metadata.mode());
+        // The copy is the program's own, even if its source is in a read-only store or checkout.
+        let owner_bits = if metadata.is_dir() { 0o700 } else { 0o600 };
+        let permissions = portable_permissions(metadata.mode()) | owner_bits;
         if metadata.is_symlink() {
             return self.add_link(source, path);
         }

@@ -38,7 +38,7 @@ host::settings! {
         folder: Text = "/data";
         /// The initial files on each host's disk. Either a local directory, which is copied to the
         /// root (`DIR/etc/x.conf` becomes `/etc/x.conf`), or space-separated `SOURCE:/DESTINATION`
-        /// pairs. Modes and links are kept.
+        /// pairs. Modes and links are kept, but the owner can always write.
         files: Text = "";
         /// The program's environment variables, as space-separated `NAME=value` pairs.
         /// Placeholders expand as in `run`.
