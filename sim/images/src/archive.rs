@@ -47,6 +47,7 @@ impl Archive {
         Ok(Self::Tar { path, members })
     }
 
+    /// Whether there is a member of this name, even one that must not be read.
     pub fn contains(&self, name: &str) -> bool {
         self.locate(name).is_some()
     }
@@ -54,6 +55,13 @@ impl Archive {
     pub fn member(&self, name: &str) -> Result<Take<File>> {
         let (path, offset, len) =
             self.locate(name).ok_or_else(|| Error::damaged(format!("{name} is missing")))?;
+        // Errors quote what they cannot parse, so a link could disclose any file of the user.
+        if let Self::Directory(root) = self
+            && !path.starts_with(root.canonicalize().map_err(read_error)?)
+        {
+            let advice = "replace the symbolic link with a copy of its target";
+            return Err(Error(format!("{name} leads outside the image's directory; {advice}")));
+        }
         let mut file = File::open(path).map_err(|error| read_error(error).within(name))?;
         file.seek(SeekFrom::Start(offset)).map_err(Error::damaged)?;
         Ok(file.take(len))
@@ -68,11 +76,12 @@ impl Archive {
         Ok(bytes)
     }
 
-    /// The real file, offset and length of a member.
+    /// The real file, offset and length of a member, after all links. Only regular files are
+    /// members: opening a FIFO would block.
     fn locate(&self, name: &str) -> Option<(PathBuf, u64, u64)> {
         match self {
             Self::Directory(directory) => {
-                let path = directory.join(name);
+                let path = directory.join(name).canonicalize().ok()?;
                 let metadata = path.metadata().ok()?;
                 metadata.is_file().then_some((path, 0, metadata.len()))
             }

@@ -1,7 +1,11 @@
 //! Damaged and oversized input.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+
 use proptest::prelude::*;
 use proptest::sample::Index;
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use super::fixture::*;
 
@@ -44,6 +48,69 @@ fn invalid_and_oversized_indexes_are_refused() {
         let mut layout = Layout::default();
         layout.file("index.json", index);
         assert_fails(Sandbox::new().open_archive(&layout.0), expected);
+    }
+}
+
+/// A layout `app` without the member or directory `name`, which is moved to `new_path`.
+fn layout_without(name: &str, new_path: &str) -> Sandbox {
+    let sandbox = Sandbox::new();
+    sandbox.write_layout("app", &archive(&["a=1"]));
+    fs::rename(sandbox.path("app").join(name), sandbox.path(new_path)).unwrap();
+    sandbox
+}
+
+/// The index, the manifest, the configuration and the layer of that layout.
+fn layout_members() -> Vec<String> {
+    let archive = archive(&["a=1"]);
+    let mut tar = tar::Archive::new(&archive[..]);
+    let names = tar.entries().unwrap().map(|it| it.unwrap().path().unwrap().display().to_string());
+    let names: Vec<_> = names.filter(|name| name != "oci-layout").collect();
+    assert_eq!(names.len(), 4);
+    names
+}
+
+#[test]
+fn links_in_a_layout_are_followed_only_inside_it() {
+    for name in layout_members().into_iter().chain(["blobs".into(), "blobs/sha256".into()]) {
+        // The name of the first starts with that of the layout.
+        for (target, is_inside) in [("app.other", false), ("app/other", true)] {
+            for is_absolute in [false, true] {
+                let sandbox = layout_without(&name, target);
+                let relative = "../".repeat(name.split('/').count()) + target;
+                let target = if is_absolute { sandbox.path(target) } else { relative.into() };
+                symlink(target, sandbox.path("app").join(&name)).unwrap();
+                // The user's own path to the layout may be a link.
+                symlink("app", sandbox.path("current")).unwrap();
+                let image = sandbox.open("./current");
+                if is_inside {
+                    assert_eq!(listing(&image.unwrap()), "a=1");
+                } else {
+                    assert_fails(image, "leads outside the image's directory");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_fifo_in_a_layout_is_not_opened() {
+    for name in layout_members() {
+        let sandbox = layout_without(&name, "unused");
+        mknodat(CWD, sandbox.path("app").join(&name), FileType::Fifo, Mode::RUSR, 0).unwrap();
+        assert_fails(sandbox.open("./app"), "save the image again");
+    }
+}
+
+#[test]
+fn links_in_an_archive_never_reach_real_files() {
+    for name in layout_members() {
+        for kind in [tar::EntryType::Symlink, tar::EntryType::Link] {
+            let sandbox = layout_without(&name, "outside");
+            let mut tar = archive(&["a=1"]);
+            // The last entry of a name replaces the earlier ones.
+            append(&mut tar, kind, &name, sandbox.path("outside").as_os_str().as_encoded_bytes());
+            assert!(sandbox.open_archive(&tar).is_err(), "{name}");
+        }
     }
 }
 
