@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker::client::{BatchInfo, BatchOutcome, Fetched, ProducerHooks, RetryOverrides};
 use broker::event::{ProducerBacklogEvent, RecordEvent};
+use broker::internal::WriterId;
 use bytes::Bytes;
 use seed::event::OpOutcome;
 use seed::workload::Client;
@@ -25,10 +26,6 @@ pub(crate) const VALUE_HEADER_LEN: u64 = 16;
 const PARTITION_SHIFT: u32 = 40;
 /// The bit position of the content kind within a record number.
 const CONTENT_KIND_SHIFT: u32 = 60;
-/// The bit position of the producer's index within a writer id.
-const PRODUCER_SHIFT: u32 = 32;
-/// The writer id reported for a record whose value is corrupt.
-const CORRUPT_WRITER_ID: u64 = u64::MAX;
 
 /// A shared handle to a workload's [`TopicWriteTracker`].
 pub(crate) type SharedTopicWrites = Arc<TopicWriteTracker>;
@@ -46,7 +43,7 @@ pub(crate) struct TopicWriteTracker {
 
 /// Returns the writer id of one producer of a client.
 pub(crate) fn make_writer_id(client: u64, producer: u64) -> u64 {
-    client | producer << PRODUCER_SHIFT
+    WriterId::new(client, producer).0
 }
 
 /// Builds a record number from the content kind, the partition, and the sequence number within that
@@ -202,7 +199,7 @@ fn group_consecutive_records(records: &[(i64, Bytes)]) -> Vec<ConsecutiveRecords
     let mut runs: Vec<ConsecutiveRecords> = Vec::new();
     for (offset, value) in records {
         let (writer_id, first_record_number) =
-            identify_record(value).unwrap_or((CORRUPT_WRITER_ID, *offset as u64));
+            identify_record(value).unwrap_or((WriterId::CORRUPT.0, *offset as u64));
         let continues = |run: &&mut ConsecutiveRecords| {
             let next = (run.first_record_number + run.count, run.first_offset + run.count as i64);
             run.writer_id == writer_id && next == (first_record_number, *offset)
@@ -325,7 +322,7 @@ mod tests {
             (1, 7, 1, 13),
             (2, 8, 1, 14),
             (2, 8, 1, 15),
-            (CORRUPT_WRITER_ID, 16, 1, 16),
+            (WriterId::CORRUPT.0, 16, 1, 16),
         ];
         assert_eq!(runs, want);
     }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use host::human::count_with_noun;
 
+use crate::internal::WriterId;
 use crate::place::PartitionId;
 pub use consumer::ConsumerEvent;
 pub(crate) use consumer::format_error;
@@ -50,7 +51,7 @@ macro_rules! events {
                             $epoch: i32,
                         )?
                         $(
-                            /// The number of the client that produced the records.
+                            /// The number of the client that produced the records; 0 is host `c1`.
                             $client: u64,
                             /// The index of the first record.
                             $first: u64,
@@ -285,7 +286,8 @@ events! {
             idempotent: bool = untold,
             /// When the first record was submitted to the producer, on this host's monotonic clock.
             since_ns: u64 = untold,
-        } => Fine, "c{client} sends {} from #{first} to {place}", count_with_noun(count, "records");
+        } => Fine, "{} sends {} from #{first} to {place}", WriterId(*client),
+            count_with_noun(count, "records");
         /// Records were acknowledged or, with acks = 0, handed to the connection.
         Told(place; client first count) = "records_told" {
             /// The base offset; -1 if the broker did not report one.
@@ -294,8 +296,8 @@ events! {
             acks: i16 = untold,
             /// How many times they were sent.
             attempts: u64,
-        } => Fine, "c{client}: {} from #{first} acknowledged at offset {offset} of {place}",
-            count_with_noun(count, "records");
+        } => Fine, "{}: {} from #{first} acknowledged at offset {offset} of {place}",
+            WriterId(*client), count_with_noun(count, "records");
         /// Records were not acknowledged.
         Failed(place; client first count) = "records_failed" {
             /// Kafka's error code; 0 if there was no response.
@@ -304,7 +306,7 @@ events! {
             unknown: bool,
             /// How many times they were sent; 0 if they expired in the producer's queue.
             attempts: u64,
-        } => Detail, "c{client}: {} from #{first} to {place}: {} (error {code})",
+        } => Detail, "{}: {} from #{first} to {place}: {} (error {code})", WriterId(*client),
             count_with_noun(count, "records"), if *unknown { "unknown" } else { "failed" };
         /// Consecutive records of one client were read.
         Read(place; client first count) = "records_read" {
@@ -314,8 +316,8 @@ events! {
             watermark: i64,
             /// Whether this read is part of the read-back after the run.
             back: bool,
-        } => Fine, "reads {} of c{client} from #{first} at offset {offset} of {place}",
-            count_with_noun(count, "records");
+        } => Fine, "reads {} of {} from #{first} at offset {offset} of {place}",
+            count_with_noun(count, "records"), WriterId(*client);
         /// The read-back of a partition reached its end.
         ReadAll(place) = "partition_read" {
             /// The log start offset.

@@ -5,9 +5,36 @@
 //! only in simulation.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use crate::place::PartitionId;
+
+/// The producer of a record, as the field `client` of a `RecordEvent` has it. It is displayed as
+/// the client's host: `c2`, or `c2/3` for the third producer there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriterId(pub u64);
+
+impl WriterId {
+    /// Stands for the producer of a record whose value is corrupt.
+    pub const CORRUPT: WriterId = WriterId(u64::MAX);
+
+    /// Both numbers start at 0.
+    pub fn new(client: u64, producer: u64) -> WriterId {
+        WriterId(client | producer << u32::BITS)
+    }
+}
+
+impl fmt::Display for WriterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let host = u64::from(self.0 as u32) + 1;
+        match self.0 >> u32::BITS {
+            _ if *self == WriterId::CORRUPT => f.write_str("an unknown client"),
+            0 => write!(f, "c{host}"),
+            producer => write!(f, "c{host}/{}", producer + 1),
+        }
+    }
+}
 
 /// A set of brokers, with broker 1 in the lowest bit.
 pub type BrokerSet = u64;

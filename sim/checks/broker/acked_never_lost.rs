@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent, RecoveryEvent};
+use broker::internal::WriterId;
 use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, TestMistakeKind};
@@ -67,9 +68,6 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 /// The record numbers that were read back, by producing client.
 type ReadBackRecords = BTreeMap<u64, RangeSet>;
 
-/// The client id that a reader reports for records whose contents differ from what was sent.
-const CORRUPT_RECORD_CLIENT: u64 = u64::MAX;
-
 /// The records of one client in a partition.
 #[derive(Default)]
 struct ClientRecords {
@@ -106,7 +104,8 @@ impl PartitionRecords {
         first: u64,
         count: u64,
     ) -> Result<(), BrokenRule> {
-        if client == CORRUPT_RECORD_CLIENT {
+        let writer = WriterId(client);
+        if writer == WriterId::CORRUPT {
             return Err(broken_rule!(
                 "corrupt_record",
                 "the record at {first} is not what was sent"
@@ -117,13 +116,13 @@ impl PartitionRecords {
         if let Some(record) = records.sent.first_missing(first, count) {
             return Err(broken_rule!(
                 "unsent_record",
-                "record {record} of client {client} was read back, but was never sent"
+                "record {record} of client {writer} was read back, but was never sent"
             ));
         }
         if let Some(record) = records.failed.first_present(first, count) {
             return Err(broken_rule!(
                 "failed_record",
-                "record {record} of client {client} was read back, but had been reported as failed"
+                "record {record} of client {writer} was read back, but had been reported as failed"
             ));
         }
         let back = self.read_by_host.entry(reader).or_default();
@@ -171,9 +170,10 @@ impl PartitionRecords {
         let start = start.min(self.max_log_start).max(0) as u64;
         let Some((client, record)) = self.first_lost(back, start) else { return Ok(()) };
         let Some(why) = self.loss_excuse else {
+            let writer = WriterId(client);
             return Err(broken_rule!(
                 "lost_record",
-                "record {record} of client {client}, acknowledged, {symptom}"
+                "record {record} of client {writer}, acknowledged, {symptom}"
             ));
         };
         self.record_excused_loss(back, start, why);
@@ -500,10 +500,10 @@ mod tests {
             read_all_event(),
         ])
         .unwrap_err();
-        assert_eq!(hole, "t-0: record 4 of client 7, acknowledged, is missing");
+        assert_eq!(hole, "t-0: record 4 of client c8, acknowledged, is missing");
         let other =
             run_check_after_setup(&[read_back_event(7, 0, 10), read_all_event()]).unwrap_err();
-        assert_eq!(other, "t-0: record 3 of client 8, acknowledged, is missing");
+        assert_eq!(other, "t-0: record 3 of client c9, acknowledged, is missing");
         assert!(
             run_check_after_setup(&[read_failed_event()]).unwrap_err().ends_with("cannot be read")
         );
@@ -553,7 +553,7 @@ mod tests {
         assert!(
             run_check_after_setup(&[read_back_event(7, 18, 3)])
                 .unwrap_err()
-                .contains("record 20 of client 7 was read back")
+                .contains("record 20 of client c8 was read back")
         );
         assert!(
             run_check_after_setup(&[read_back_event(6, 0, 1)])
@@ -561,7 +561,7 @@ mod tests {
                 .contains("was never sent")
         );
         assert!(
-            run_check_after_setup(&[read_back_event(CORRUPT_RECORD_CLIENT, 4, 1)])
+            run_check_after_setup(&[read_back_event(WriterId::CORRUPT.0, 4, 1)])
                 .unwrap_err()
                 .ends_with("4 is not what was sent")
         );

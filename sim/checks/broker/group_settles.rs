@@ -48,15 +48,18 @@ impl ConsumerGroupMembers {
         let mut owners =
             self.assignments.iter().filter(|(_, assignment)| has_partitions(assignment));
         !self.assignments.is_empty()
-            && self.rebalance_blocker().is_none()
+            && self.rebalance_blocker(&|_| String::new()).is_none()
             && owners.all(|(host, _)| self.hosts_active_since_heal.contains(host))
     }
 
     /// Returns the reason why the rebalance is incomplete, if it is.
-    fn rebalance_blocker(&self) -> Option<String> {
+    fn rebalance_blocker(&self, host_name: &dyn Fn(usize) -> String) -> Option<String> {
         let waiting = self.assignments.iter().find(|(_, assignment)| assignment.is_none());
         if let Some((host, _)) = waiting {
-            return Some(format!("client {host} is still waiting for its assignment"));
+            return Some(format!(
+                "client {} is still waiting for its assignment",
+                host_name(*host)
+            ));
         }
         let assignments: Vec<&(i32, Vec<PartitionId>)> =
             self.assignments.values().flatten().collect();
@@ -118,9 +121,10 @@ impl GroupSettles {
         }
     }
 
-    fn liveness_status(&self) -> LivenessStatus {
+    fn liveness_status(&self, host_name: &dyn Fn(usize) -> String) -> LivenessStatus {
         let describe_unstable = |(group, members): (&Arc<str>, &ConsumerGroupMembers)| {
-            let why = members.rebalance_blocker().unwrap_or_else(|| "it has no members".into());
+            let why =
+                members.rebalance_blocker(host_name).unwrap_or_else(|| "it has no members".into());
             (!members.has_settled).then(|| format!("group {group} did not stabilise: {why}"))
         };
         match self.groups.iter().find_map(describe_unstable).filter(|_| self.saw_event_after_heal) {
@@ -143,8 +147,8 @@ impl Check for GroupSettles {
         Ok(())
     }
 
-    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
-        self.liveness_status()
+    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
+        self.liveness_status(&|host| view.host_name(host).to_string())
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
@@ -175,7 +179,8 @@ mod tests {
             member: "m".into(),
             places: partitions.map(|at| PartitionId::new("t", at)).collect(),
         };
-        let pending = |check: &GroupSettles| match check.liveness_status() {
+        let pending = |check: &GroupSettles| match check.liveness_status(&|host| format!("c{host}"))
+        {
             LivenessStatus::Awaits(text) => text,
             _ => String::new(),
         };
@@ -186,7 +191,7 @@ mod tests {
         check.on_group_event(1, &GroupEvent::Joins { group: group.clone() });
         assert_eq!(
             pending(&check),
-            "group g did not stabilise: client 1 is still waiting for its assignment"
+            "group g did not stabilise: client c1 is still waiting for its assignment"
         );
         check.on_group_event(1, &assigned(2, 0..1));
         check.on_group_event(2, &assigned(2, 0..0));

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::event::{BrokerEvent, RecordEvent};
+use broker::internal::WriterId;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
@@ -131,7 +132,7 @@ impl IdempotentOnce {
                     let outcome = records.check_and_record_offsets(*first, *count, offset);
                     return outcome.map_err(|why| {
                         let why = why.record(&mut self.broken_rule);
-                        format!("{partition_id}: the records of client {client} {why}")
+                        format!("{partition_id}: the records of client {} {why}", WriterId(*client))
                     });
                 }
             }
@@ -252,7 +253,7 @@ mod tests {
         .unwrap_err();
         assert_eq!(
             text,
-            "t-0: the records of client 7 contain a duplicate: record 3 is at offsets 13 and 15"
+            "t-0: the records of client c8 contain a duplicate: record 3 is at offsets 13 and 15"
         );
     }
 
@@ -265,7 +266,7 @@ mod tests {
         .unwrap_err();
         assert_eq!(
             text,
-            "t-0: the records of client 7 are out of order: record 4 is at offset 16, record 5 \
+            "t-0: the records of client c8 are out of order: record 4 is at offset 16, record 5 \
              at offset 10"
         );
         assert!(

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent};
+use broker::internal::WriterId;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
@@ -104,7 +105,9 @@ impl PartitionOffsets {
         let run =
             ConsecutiveEntries { first_key: offset, len: count, first_value: first, tag: client };
         self.record_by_offset.insert(run).map_err(|conflict| {
-            let show = |(client, record): (u64, u64)| format!("record {record} of client {client}");
+            let show = |(client, record): (u64, u64)| {
+                format!("record {record} of client {}", WriterId(client))
+            };
             let at = conflict.key;
             let old = show(conflict.existing);
             let new = show(conflict.rejected);
@@ -328,7 +331,7 @@ mod tests {
         ]);
         assert_eq!(
             two.unwrap_err(),
-            "t-0: offset 12 holds record 4 of client 7; it previously held record 2 of client 5"
+            "t-0: offset 12 holds record 4 of client c8; it previously held record 2 of client c6"
         );
         assert!(
             run_check_on_events(&[

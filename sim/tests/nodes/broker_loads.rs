@@ -1,11 +1,12 @@
 //! End-to-end tests of the broker workloads. Records are read back unchanged with every codec,
 //! compressible content shrinks, runs are deterministic, and a plan can skip batches.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
 
-use crate::program::{run_json, run_scenario, scratch_dir};
+use crate::program::{run_json, run_scenario, run_wavetank, scratch_dir};
 
 const SCENARIO_PATH: &str = "sim/tests/scenarios/broker_loads.toml";
 
@@ -32,6 +33,27 @@ fn every_codec_round_trips_records_in_fewer_bytes() {
         assert!(size_ratio < 0.6, "{codec}: {size_ratio}");
         assert!(metric(&compressed, "records_acked") > 7_000.0, "{codec}: {compressed}");
     }
+}
+
+#[test]
+fn timeline_names_producers_after_their_hosts() {
+    let line = format!(
+        "run {SCENARIO_PATH} --trace full --set duration=1s workload.0.threads=2 workload.1.rate=50"
+    );
+    let output = run_wavetank(&line.split(' ').collect::<Vec<_>>());
+    let trace = String::from_utf8(output.stdout).unwrap();
+    let mut senders = BTreeSet::new();
+    let mut read = BTreeSet::new();
+    for line in trace.lines() {
+        match line.split_whitespace().skip_while(|word| *word != "records").collect::<Vec<_>>()[..]
+        {
+            [_, host, writer, "sends", ..] => _ = senders.insert((host, writer)),
+            [_, _, "reads", _, _, "of", writer, ..] => _ = read.insert(writer),
+            _ => {}
+        }
+    }
+    assert_eq!(senders, [("c1", "c1"), ("c1", "c1/2"), ("c2", "c2")].into());
+    assert_eq!(read, ["c1", "c1/2", "c2"].into());
 }
 
 #[test]
