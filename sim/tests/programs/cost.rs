@@ -12,7 +12,7 @@ use crate::programs::syscalls::{client_output, write_scenario};
 static PROGRAM: LazyLock<String> = LazyLock::new(|| compile("fast_path.c", "fast_path", &[]));
 
 /// Compiles a file of `sim/tests/programs/conform`, and returns the path of the program.
-fn compile(source: &str, name: &str, flags: &[&str]) -> String {
+pub fn compile(source: &str, name: &str, flags: &[&str]) -> String {
     let path = scratch_dir(&format!("{name}_program")).join(name);
     let source = project_root().join("sim/tests/programs/conform").join(source);
     let mut cc = Command::new("cc");

@@ -106,6 +106,11 @@ fn futexes_stops_locks_and_options_match_the_real_kernel() {
 }
 
 #[test]
+fn exec_and_exit_release_futexes_as_the_real_kernel_does() {
+    assert_matches_native("robust", &[&super::cost::compile("robust.c", "robust", &[])], 12);
+}
+
+#[test]
 fn spinning_thread_is_descheduled() {
     let path = write_scenario("spins", &format!("{} spins", conform_example_path().display()), "");
     assert_eq!(client_output(&path, "1"), ["seen"]);

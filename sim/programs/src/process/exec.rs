@@ -12,6 +12,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use super::futex_release::FutexRelease;
 use super::loader::{self, Interpreter};
 use super::{AddressSpace, Image, Thread, exit};
 use crate::abi::{
@@ -56,8 +57,13 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
         None => ctx.machine.vfs.real.exec_path(&image.executable, len),
     };
     let arguments = write_arguments(ctx, &real_path, &image)?;
-    let tracee =
-        ctx.thread.tracee.inject_execve(&arguments, process.host_pid, process.host_group)?;
+    let futexes = FutexRelease::of_process(&ctx.machine, process, Some(ctx.thread.tid));
+    let result = ctx.thread.tracee.inject_execve(&arguments, process.host_pid, process.host_group);
+    match result {
+        Ok(_) => futexes.wake(),
+        Err(_) => futexes.undo(),
+    }
+    let tracee = result?;
 
     tracing::debug!(
         pid = process.pid,

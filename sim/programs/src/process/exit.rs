@@ -2,18 +2,14 @@
 
 use std::rc::Rc;
 
+use super::futex_release::FutexRelease;
 use super::{INIT_PID, Process, Thread, signal};
 use crate::ProgramEvent;
-use crate::abi::structs::robust_list_head;
-use crate::abi::{DefaultAction, Ptr, SigInfo, Signal, SysResult, WaitStatus};
+use crate::abi::{DefaultAction, SigInfo, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::debug::crash;
 use crate::machine::Machine;
-use crate::sched::futex::{ANY_BITSET, FutexKey};
 use crate::tracer::{real_memory, reap, sys};
-
-/// The most entries of a robust list that are followed. Source: `ROBUST_LIST_LIMIT` in futex.h.
-const ROBUST_LIST_LIMIT: usize = 2048;
 
 /// Ends the calling thread. If it is the last one, the process exits with `code`.
 pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
@@ -26,12 +22,7 @@ pub fn exit_thread(ctx: &Context, code: u8) -> SysResult {
     if !thread.is_leader() {
         thread.tracee.exit_thread()?;
     }
-    release_robust_futexes(machine, thread);
-    let tid_word = thread.clear_child_tid.get();
-    if !tid_word.is_null() && ctx.memory().write(tid_word, 0).is_ok() {
-        let key = FutexKey::of(ctx.process(), tid_word.address, false);
-        machine.futexes.wake(key, ANY_BITSET, usize::MAX);
-    }
+    FutexRelease::of_thread(machine, thread).wake();
     thread.remove(machine);
     thread.process.signals.discard_pending_for(thread.tid);
     Ok(())
@@ -71,7 +62,7 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
     tracing::debug!(pid = process.pid, ?status, "a process exits");
     process.exit_status.set(Some(status));
     let threads = process.threads();
-    threads.iter().for_each(|thread| release_robust_futexes(machine, thread));
+    FutexRelease::of_process(machine, process, None).wake();
     sys::kill(process.host_pid, Signal::SIGKILL);
     for thread in threads.iter().filter(|thread| !thread.is_leader()) {
         reap(thread.tracee.host_tid);
@@ -112,30 +103,4 @@ fn report_exit(machine: &Rc<Machine>, process: &Process, status: WaitStatus) {
         parent.children.borrow_mut().retain(|child| child.pid != process.pid);
     }
     signal::notify_parent(machine, process, status);
-}
-
-/// Marks the robust mutexes that a dying thread holds, and wakes a waiter of each. Source: the
-/// kernel's Documentation/locking/robust-futexes.rst.
-fn release_robust_futexes(machine: &Machine, thread: &Thread) {
-    let memory = thread.process.memory();
-    let head_address = thread.robust_list.replace(Ptr::<robust_list_head>::NULL);
-    let Ok(Some(head)) = memory.read_if_not_null(head_address) else { return };
-    // The lowest bit of a link marks a mutex with priority inheritance.
-    let untagged = |link: u64| link & !1;
-    let entries = std::iter::successors(Some(untagged(head.list.next as u64)), |entry| {
-        memory.read(Ptr::new(*entry)).ok().map(untagged)
-    });
-    let entries = entries.take_while(|entry| ![0, head_address.address].contains(entry));
-    let pending = Some(untagged(head.list_op_pending as u64)).filter(|entry| *entry != 0);
-    for entry in entries.take(ROBUST_LIST_LIMIT).chain(pending) {
-        let word = Ptr::<u32>::new(entry.wrapping_add_signed(head.futex_offset));
-        let Ok(value) = memory.read(word) else { continue };
-        if value & libc::FUTEX_TID_MASK == thread.tid {
-            let _ = memory.write(word, value & libc::FUTEX_WAITERS | libc::FUTEX_OWNER_DIED);
-            for is_private in [false, true] {
-                let key = FutexKey::of(&thread.process, word.address, is_private);
-                machine.futexes.wake(key, ANY_BITSET, 1);
-            }
-        }
-    }
 }

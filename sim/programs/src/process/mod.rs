@@ -6,6 +6,7 @@ pub mod credentials;
 pub mod exec;
 pub mod exit;
 pub mod forced_signal;
+mod futex_release;
 mod limits;
 mod loader;
 mod sanitizer;
