@@ -160,7 +160,8 @@ host::settings! {
         /// The number of entries before a snapshot that stay in memory, so that a slow follower can
         /// catch up without a snapshot.
         keep_entries: u64 = "500", "0..1000000000";
-        /// A snapshot transfer is aborted if it makes no progress for this long.
+        /// A snapshot transfer is aborted if it makes no progress for this long, or once its
+        /// receiver has restarted.
         snapshot_stall: Duration = "10s", "10ms..1h";
         /// The thread that runs the consensus loop and the connections to peers.
         raft_thread: Keyword = "raft", "raft|wal|apply|snapshot";

@@ -10,8 +10,8 @@
 //! handle belongs to one boot of one host. After a crash, handles from the old boot have no effect,
 //! even in `Drop`.
 //!
-//! By design, the interface for nodes has no feature that only one backend could provide. [`tcp`]
-//! and [`Host::attachment`] serve the simulation of unmodified programs.
+//! By design, the interface for nodes has no feature that only one backend could provide. Most of
+//! [`tcp`] and [`Host::attachment`] serve the simulation of unmodified programs.
 //!
 //! # Supported API
 //!

@@ -46,6 +46,7 @@ use crate::backend::{
     Backend, BoxFuture, CloseMode, ConnId, FileId, IoClass, ListenerId, MemoryOp, Op, OpOutput,
     TaskId, ThreadId, Ticket, TrySendError,
 };
+use crate::tcp::TcpSetting;
 use crate::{Addr, Chunks, Event, EventWeight, Host, Mono, Wall};
 
 use builder::NetLimits;
@@ -417,6 +418,12 @@ impl Backend for RealBackend {
 
     fn give_up_after(&self, conn: ConnId, silence: Duration) {
         self.net.set_tcp_user_timeout(conn, silence);
+    }
+
+    fn set_tcp(&self, conn: ConnId, setting: TcpSetting) {
+        if let TcpSetting::Keepalive(timing) = setting {
+            self.net.set_keepalive(conn, timing);
+        }
     }
 
     fn close_file(&self, file: FileId) {

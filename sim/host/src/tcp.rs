@@ -1,6 +1,6 @@
 //! Socket-level control of a connection, for code that presents it to a program as a TCP socket.
-//! Nodes that exchange messages do not need this. Only the simulated backend implements it; on the
-//! real backend these methods have no effect.
+//! Nodes that exchange messages need at most [`TcpSetting::Keepalive`]. On the real backend,
+//! nothing else here has an effect.
 
 use std::io;
 use std::sync::Arc;

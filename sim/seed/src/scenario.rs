@@ -66,8 +66,7 @@ host::settings! {
         recovery: Duration = "0ns", "0ns..24h";
         /// The time allowed for the `eventually` checks to pass and for programs to recover, after
         /// all faults are healed and the clients have stopped. The default is extended to the
-        /// deadline of `leader_within`. It must exceed the timeouts that recovery can wait for,
-        /// such as the store's `snapshot_stall`.
+        /// deadline of `leader_within`. It must exceed the timeouts that recovery can wait for.
         settle: Duration = "10s", "1ms..24h";
         /// The time from the start of the run to the start of the load phase. For programs with
         /// `ready`, it is the minimum time, and the default is zero.

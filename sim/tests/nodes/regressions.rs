@@ -4,13 +4,9 @@
 //! Each scenario's `about` text describes what goes wrong without the fix. The comment on each test
 //! gives the figures measured before the fix.
 
-use host::unit::parse_duration;
-use kernel::library::Library;
-use kernel::run::leak;
 use serde_json::Value;
 
-use crate::program::{run_json, run_scenario, scratch_dir};
-use crate::tank;
+use crate::program::{run_json, run_scenario, run_wavetank, scratch_dir};
 
 fn run_passing_sweep(scenario: &str, seeds: &str) -> Vec<Value> {
     let out = scratch_dir(&format!("regressions-{scenario}"));
@@ -89,21 +85,20 @@ fn operation_with_a_duplicate_in_flight_is_not_reported_as_failed() {
     }
 }
 
-/// Before the fix, a search failed `converged` in 7 of 1,000 runs of `swarm_disks` and
-/// `swarm_lagging`.
+/// The sender of a small snapshot waits for the reply, and that of a large one for the window.
 #[test]
-fn swarms_outwait_a_snapshot_whose_receiver_lost_power() {
-    let library = Library::discover(leak(tank::builtin_registry()));
-    let swarms = library.scenario_names().into_iter().filter(|name| name.starts_with("swarm"));
-    for name in swarms.filter(|name| name != "swarm_calm") {
-        let scenario = library.load(&name, &[]).unwrap();
-        let wait = scenario.head.recovery + scenario.head.settle;
-        let values_in = |table: &str| {
-            let key = format!("cluster.{table}.snapshot_stall");
-            scenario.effective.iter().find(|setting| setting.key == key)
-        };
-        for stall in values_in("draw").or(values_in("config")).unwrap().value.split(" | ") {
-            assert!(wait > parse_duration(stall).unwrap(), "{name}");
-        }
+fn snapshot_transfer_ends_when_its_receiver_has_restarted() {
+    for value in ["100B", "200KB"] {
+        let line = format!(
+            "run sim/tests/scenarios/restarted_receiver.toml --trace full --set value={value}"
+        );
+        let output = run_wavetank(&line.split(' ').collect::<Vec<_>>());
+        let trace = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success(), "{value}: {trace}");
+        let (_, after_power_loss) = trace.split_once("n3 power lost").unwrap();
+        assert!(
+            after_power_loss.contains("did not reach n3"),
+            "{value}: no transfer was interrupted"
+        );
     }
 }

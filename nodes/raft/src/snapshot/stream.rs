@@ -11,6 +11,7 @@
 use std::io;
 use std::time::Duration;
 
+use host::tcp::{Keepalive, TcpSetting};
 use host::{Addr, Chunks, DeliveryMode, Host, IoClass, OpenMode, Receiver, Sender, is_disk_full};
 use raft::eraftpb::{Message, MessageType};
 
@@ -30,6 +31,10 @@ const SEND_CHUNK_BYTES: u64 = 1_000_000;
 const SNAPSHOT_DONE_REPLY: &[u8] = b"done";
 /// How long a receiver that is out of space delays its rejection, and so the sender's retry.
 const NO_SPACE_REJECT_DELAY: Duration = Duration::from_secs(1);
+/// The time between keepalive probes, which is the shortest that Linux allows.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The most that Linux allows, so that `snapshot_stall` decides about a silent receiver.
+const KEEPALIVE_PROBES: u32 = 127;
 
 /// An outgoing snapshot transfer.
 pub(crate) struct OutgoingSnapshot {
@@ -71,8 +76,13 @@ impl OutgoingSnapshot {
             len += bytes;
         }
         let net = self.host.net();
-        let (mut tx, mut rx) =
-            net.dial(&self.peer_addr, self.connect_timeout, DeliveryMode::Stream).await?.split();
+        let conn = net.dial(&self.peer_addr, self.connect_timeout, DeliveryMode::Stream).await?;
+        // A receiver that loses power sends no reset, and Raft sends it no entries until this
+        // transfer ends. Once it has rebooted, it answers a probe with a reset. The loss of the
+        // message link is no such sign: a large transfer can itself make that link time out.
+        let keepalive = Keepalive::new(KEEPALIVE_INTERVAL, KEEPALIVE_INTERVAL, KEEPALIVE_PROBES);
+        conn.tcp_socket().set(TcpSetting::Keepalive(Some(keepalive)));
+        let (mut tx, mut rx) = conn.split();
         let clock = self.host.clock();
         tx.send(
             SNAPSHOT_IO_CLASS,

@@ -26,7 +26,7 @@
 //! A partition drops frames silently. The connecting side can set a timeout (`TCP_USER_TIMEOUT`),
 //! after which Linux fails the connection. Without one, Linux retransmits for about 15 minutes.
 //!
-//! Not supported: TCP keep-alive (nodes have heartbeats), TLS, and non-TCP addresses.
+//! Not supported: TLS, and non-TCP addresses.
 
 mod accept_error;
 mod admission;
@@ -40,7 +40,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::net::sockopt::set_tcp_user_timeout;
+use rustix::net::sockopt;
 use tokio_real::io::AsyncWriteExt;
 use tokio_real::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_real::net::{TcpListener, TcpStream};
@@ -50,6 +50,7 @@ use tokio_real::time::{sleep, timeout};
 
 use super::{ListenerLimits, NetLimits, OpStatus, boot_ended_error, lock_ignoring_poison};
 use crate::backend::{CloseMode, ConnId, DeliveryMode, ListenerId, Op, OpOutput, TrySendError};
+use crate::tcp::Keepalive;
 use crate::{Addr, Chunks};
 use accept_error::is_per_connection_error;
 use admission::{ConnLimiter, ConnSlot, EvictableConn, LargeFramePermit, PartialFrameLimits};
@@ -144,16 +145,30 @@ impl NetBackend {
         }
     }
 
+    /// Sets options of a connection's socket, if it is still open.
+    fn set_options(&self, id: ConnId, set: impl FnOnce(&TcpStream) -> rustix::io::Result<()>) {
+        let conn = self.get_conn(id);
+        if let Some(read) = conn.and_then(|conn| lock_ignoring_poison(&conn.read_half).clone()) {
+            // This can only fail for a value that is out of range.
+            let _ = set((*read).as_ref());
+        }
+    }
+
     /// Sets Linux's `TCP_USER_TIMEOUT`, which is in milliseconds.
     pub(super) fn set_tcp_user_timeout(&self, id: ConnId, timeout_after: Duration) {
-        let Some(read) =
-            self.get_conn(id).and_then(|conn| lock_ignoring_poison(&conn.read_half).clone())
-        else {
-            return;
-        };
         let millis = timeout_after.as_millis().clamp(1, i32::MAX as u128) as u32;
-        // This can only fail for a value that is out of range.
-        let _ = set_tcp_user_timeout(AsRef::<TcpStream>::as_ref(&*read), millis);
+        self.set_options(id, |socket| sockopt::set_tcp_user_timeout(socket, millis));
+    }
+
+    pub(super) fn set_keepalive(&self, id: ConnId, timing: Option<Keepalive>) {
+        self.set_options(id, |socket| {
+            if let Some(Keepalive { idle, interval, probes }) = timing {
+                sockopt::set_tcp_keepidle(socket, idle)?;
+                sockopt::set_tcp_keepintvl(socket, interval)?;
+                sockopt::set_tcp_keepcnt(socket, probes)?;
+            }
+            sockopt::set_socket_keepalive(socket, timing.is_some())
+        });
     }
 
     pub(super) fn close_listener(&self, id: ListenerId) {
