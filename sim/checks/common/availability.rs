@@ -24,6 +24,8 @@ pub(crate) struct Availability {
     is_after_read_back: bool,
     /// Whether all new clients were served after the read-back, if any were started.
     pub is_served_after_read_back: Option<bool>,
+    /// Whether `service_recovers` is sure to fail for one of them.
+    pub has_outage_after_read_back: bool,
 }
 
 impl Availability {
@@ -39,8 +41,11 @@ impl Availability {
             Some(ServiceEvent::Served) if self.is_after_read_back => {
                 self.is_served_after_read_back.get_or_insert(true);
             }
-            Some(ServiceEvent::Unserved { may_be_idle: false, .. }) if self.is_after_read_back => {
+            Some(event @ ServiceEvent::Unserved { may_be_idle: false, .. })
+                if self.is_after_read_back =>
+            {
                 self.is_served_after_read_back = Some(false);
+                self.has_outage_after_read_back |= event.is_certain_outage();
             }
             _ => {}
         }

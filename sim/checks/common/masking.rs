@@ -29,8 +29,7 @@ impl Masking {
         if observed.get::<ClientEvent>().is_some() {
             return;
         }
-        self.has_unserved_client |=
-            matches!(observed.get(), Some(ServiceEvent::Unserved { may_be_idle: false, .. }));
+        self.has_unserved_client |= observed.get().is_some_and(ServiceEvent::is_certain_outage);
         if starts_phase(observed, "blackout") {
             self.final_fault_at = Some(observed.at);
         }

@@ -2,15 +2,19 @@
 //! be served. The workloads define what that means for their clients, and how long they wait.
 //!
 //! A client that reports no error and no write may have nothing left to write, or may hide its
-//! errors. A run without faults tells the two apart.
+//! errors. One that fails may be unable to start twice, for example because it creates its schema.
+//! A run without faults tells these apart from a service that does not recover.
+
+use std::collections::BTreeMap;
 
 use events::HistoryEvent;
 use host::NoteKind;
+use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};
 use seed::internal::format_seconds;
-use seed::internal::{ControlResult, ControlRun, ServiceEvent};
+use seed::internal::{ControlResult, ControlRun, ProbeFailure, ServerReaction, ServiceEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_liveness_check, make_without_argument};
@@ -21,39 +25,96 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     make_without_argument::<ServiceRecovers>,
 );
 
+/// A client is still being served if an operation succeeded this recently.
+const SERVED_RECENTLY_NS: Time = 2_000_000_000;
+
+/// Why a new client may have gone unserved although the service works.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Excuse {
+    Idle,
+    CannotRestart(ProbeFailure),
+}
+
 /// A new client that gave up.
 struct Unserved {
     host: usize,
     at_ns: Time,
     is_after_read_back: bool,
     why: String,
-    may_be_idle: bool,
+    excuse: Option<Excuse>,
 }
 
-/// The host of each new client that has nothing to do even without faults.
-type IdleClients = Vec<usize>;
+/// The excuses that hold in the run without faults, each with the client's host.
+type ValidExcuses = Vec<(usize, Excuse)>;
+
+/// What one client achieved in the load phase.
+#[derive(Default)]
+struct LoadRecord {
+    successful_runs: u64,
+    last_served_at: Option<Time>,
+}
 
 #[derive(Default)]
 struct ServiceRecovers {
-    has_probed: bool,
+    /// When the first new client started.
+    probed_at: Option<Time>,
     is_after_read_back: bool,
     served_count: u64,
+    /// By the client's host.
+    load: BTreeMap<usize, LoadRecord>,
     unserved: Vec<Unserved>,
-    idle_clients: IdleClients,
+    valid_excuses: ValidExcuses,
     /// The warnings about old clients that stayed blocked.
     blocked_clients: Vec<RunNote>,
 }
 
 impl ServiceRecovers {
     fn first_failure(&self) -> Option<&Unserved> {
-        self.unserved.iter().find(|it| !self.is_idle(it))
+        self.unserved.iter().find(|it| !self.is_excused(it))
     }
 
-    fn is_idle(&self, client: &Unserved) -> bool {
+    fn is_excused(&self, client: &Unserved) -> bool {
+        let Some(excuse) = client.excuse else { return false };
         // If clients compete for work, others may be left without it in the control run.
-        let count = self.unserved.iter().filter(|it| it.may_be_idle).count();
-        client.may_be_idle
-            && (self.idle_clients.contains(&client.host) || count <= self.idle_clients.len())
+        let count = self.unserved.iter().filter(|it| it.excuse == Some(excuse)).count();
+        self.valid_excuses.contains(&(client.host, excuse))
+            || count <= self.valid_excuses.iter().filter(|(_, it)| *it == excuse).count()
+    }
+
+    /// Whether an excuse holds in this run, which has no faults. A server may break without any.
+    fn is_valid(&self, host: usize, excuse: Excuse) -> bool {
+        let Excuse::CannotRestart(failure) = excuse else { return true };
+        let has_restarted = self.load.get(&host).is_some_and(|it| it.successful_runs > 1);
+        match failure.servers {
+            ServerReaction::NotContacted => true,
+            ServerReaction::Replied => !has_restarted,
+            ServerReaction::Failed | ServerReaction::Unanswered => {
+                !has_restarted && self.was_load_served_to_the_end()
+            }
+        }
+    }
+
+    fn was_load_served_to_the_end(&self) -> bool {
+        let earliest = self.load.values().filter_map(|it| it.last_served_at).min();
+        earliest.zip(self.probed_at).is_some_and(|(at, end)| end - at <= SERVED_RECENTLY_NS)
+    }
+
+    fn observe_history(&mut self, observed: &ObservedEvent<'_>, event: &HistoryEvent) {
+        match event {
+            HistoryEvent::ProbeStarted { is_after_read_back } => {
+                self.probed_at.get_or_insert(observed.at);
+                self.is_after_read_back = *is_after_read_back;
+            }
+            _ if self.probed_at.is_some() => {}
+            HistoryEvent::RunExited { code: 0 } => {
+                self.load.entry(observed.host).or_default().successful_runs += 1;
+            }
+            HistoryEvent::Completed { kind: JepsenEventType::Ok, .. }
+            | HistoryEvent::Reported { kind: JepsenEventType::Ok, .. } => {
+                self.load.entry(observed.host).or_default().last_served_at = Some(observed.at);
+            }
+            _ => {}
+        }
     }
 }
 
@@ -70,19 +131,21 @@ impl Check for ServiceRecovers {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        if let Some(HistoryEvent::ProbeStarted { is_after_read_back }) = observed.get() {
-            self.has_probed = true;
-            self.is_after_read_back = *is_after_read_back;
+        if let Some(event) = observed.get() {
+            self.observe_history(observed, event);
         }
         match observed.get() {
             Some(ServiceEvent::Served) => self.served_count += 1,
-            Some(ServiceEvent::Unserved { why, may_be_idle }) => self.unserved.push(Unserved {
-                host: observed.host,
-                at_ns: observed.at,
-                is_after_read_back: self.is_after_read_back,
-                why: why.clone(),
-                may_be_idle: *may_be_idle,
-            }),
+            Some(ServiceEvent::Unserved { why, may_be_idle, failure }) => {
+                let own_failure = failure.filter(|it| it.may_be_own()).map(Excuse::CannotRestart);
+                self.unserved.push(Unserved {
+                    host: observed.host,
+                    at_ns: observed.at,
+                    is_after_read_back: self.is_after_read_back,
+                    why: why.clone(),
+                    excuse: if *may_be_idle { Some(Excuse::Idle) } else { own_failure },
+                });
+            }
             Some(ServiceEvent::StayedBlocked { request, waited_ns, threads }) => {
                 let client = view.host_name(observed.host);
                 let text = format!(
@@ -119,20 +182,21 @@ impl Check for ServiceRecovers {
     }
 
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
-        self.unserved.iter().any(|it| it.may_be_idle).then_some(ControlRun::WithoutFaults)
+        self.unserved.iter().any(|it| it.excuse.is_some()).then_some(ControlRun::WithoutFaults)
     }
 
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
-        let idle = self.unserved.iter().filter(|it| it.may_be_idle);
-        Some(Box::new(idle.map(|it| it.host).collect::<IdleClients>()))
+        let excuses = self.unserved.iter().filter_map(|it| Some((it.host, it.excuse?)));
+        let valid = excuses.filter(|(host, excuse)| self.is_valid(*host, *excuse));
+        Some(Box::new(valid.collect::<ValidExcuses>()))
     }
 
     fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
-        self.idle_clients = result.downcast_ref().cloned().unwrap_or_default();
+        self.valid_excuses = result.downcast_ref().cloned().unwrap_or_default();
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
-        if !self.has_probed {
+        if self.probed_at.is_none() {
             return CheckEvidence::default().with_vacuity_reason(
                 "`service_recovers` checked nothing: it needs the workload `program` or `wire_put`; \
                  for other clients use `requests_succeed`",
@@ -143,13 +207,21 @@ impl Check for ServiceRecovers {
         if self.first_failure().is_none_or(|failure| failure.is_after_read_back) {
             evidence.notes.clone_from(&self.blocked_clients);
         }
-        if let Some(idle) = self.unserved.iter().find(|it| self.is_idle(it)) {
-            let client = view.host_name(idle.host);
-            let text = format!(
-                "whether writes work again: as a new client, {client} reports no error and no \
-                 acknowledged write, even without faults"
-            );
-            evidence.notes.push(RunNote::new(NoteKind::Unchecked, idle.at_ns, client, text));
+        if let Some(excused) = self.unserved.iter().find(|it| self.is_excused(it)) {
+            let client = view.host_name(excused.host);
+            let text = match excused.excuse {
+                Some(Excuse::CannotRestart(_)) => format!(
+                    "whether writes work again: a second start of the command on {client} fails even \
+                     without faults; make it restartable (WAVETANK_RUN is 0 only at the first start). \
+                     It {}",
+                    excused.why
+                ),
+                _ => format!(
+                    "whether writes work again: as a new client, {client} reports no error and no \
+                     acknowledged write, even without faults"
+                ),
+            };
+            evidence.notes.push(RunNote::new(NoteKind::Unchecked, excused.at_ns, client, text));
         }
         evidence
     }

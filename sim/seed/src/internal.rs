@@ -42,6 +42,35 @@ pub enum ProbeStage {
     AfterReadBack,
 }
 
+/// How the last run of a new client failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeFailure {
+    pub servers: ServerReaction,
+    /// Whether the client got as far as an operation of its history.
+    pub has_operations: bool,
+}
+
+impl ProbeFailure {
+    /// Whether the client itself may be the cause. It is not if a server failed or ignored one of
+    /// the operations that it is there to serve.
+    pub fn may_be_own(self) -> bool {
+        !self.has_operations
+            || matches!(self.servers, ServerReaction::NotContacted | ServerReaction::Replied)
+    }
+}
+
+/// What a client's connections show of the servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerReaction {
+    NotContacted,
+    /// All replied, and none in a way that is known to report its own failure.
+    Replied,
+    /// One reported its own failure.
+    Failed,
+    /// One refused the connection, was silent, or replied that it is unavailable.
+    Unanswered,
+}
+
 /// A request of a client that has had no response.
 #[derive(Clone, Debug)]
 pub struct OpenRequest {
@@ -80,6 +109,8 @@ host::events! {
             why: String,
             /// Whether the client reported no error, so that it may have had nothing left to write.
             may_be_idle: bool,
+            /// Set for the user's own command, which may be unable to start a second time.
+            failure: Option<ProbeFailure> = untold,
         } => Story, "{why}";
         /// A client's last attempt to read back, or to run the final command, got no answer.
         Unanswered = "not_answered" {
@@ -109,5 +140,13 @@ host::events! {
             /// The last lines that it printed.
             output: String = untold,
         } => Detail, "has run the final command";
+    }
+}
+
+impl ServiceEvent {
+    /// Whether a new client gave up in a way that no run without faults can excuse.
+    pub fn is_certain_outage(&self) -> bool {
+        matches!(self, Self::Unserved { may_be_idle: false, failure, .. }
+            if !failure.is_some_and(ProbeFailure::may_be_own))
     }
 }

@@ -197,6 +197,56 @@ fn a_client_without_more_writes_differs_from_one_that_hides_errors() {
         .assert_exit_and_phrases(2, &["had no write acknowledged within 3s"]);
 }
 
+const CANNOT_RESTART: &str = "a second start of the command on c1 fails even without faults";
+
+#[test]
+fn a_client_that_cannot_start_twice_is_the_fault_of_the_test() {
+    let dir = project("once");
+    let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
+    let options = "--set duration=1500ms within=200ms settle=500ms";
+    dir.run_service("healthy", "once_409", &tables, options)
+        .assert_exit_and_phrases(0, &["not checked: whether writes work", CANNOT_RESTART]);
+    let options = format!("{options} {WITHOUT_REPLAYS}");
+    dir.run_service("read_only_after_crash", "once_409", &tables, &options)
+        .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
+    let dir = project("once_styles");
+    let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
+    for style in ["once_500", "once_locally"] {
+        dir.run_service("healthy", style, &tables, "")
+            .assert_exit_and_phrases(0, &["not checked: whether writes work", CANNOT_RESTART]);
+    }
+    // That excuses no other mistake.
+    dir.run_service("healthy", "once_unread", &tables, "").assert_exit_and_phrases(6, &[]);
+    dir.storm(Some("once_409"), &format!("{CALM} --set within=2s settle=2s"), "healthy")
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_broken_service_fails_with_a_client_that_cannot_start_twice() {
+    let dir = project("once_broken");
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    for (service, style) in [
+        ("stale_lock_file", "once_500"),
+        // This one also breaks without faults, but does so under the first copy of the client.
+        ("runs_out_of_writes", "once_500"),
+        ("runs_out_of_writes", "steady"),
+        ("runs_out_of_writes", "short"),
+    ] {
+        dir.run_service(service, style, &tables, WITHOUT_REPLAYS)
+            .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
+    }
+    // The wait for the new client outlasts the periodic flush.
+    let checks = "[check]\nalways = ['acked_durable']\nservice_recovers = true\n";
+    dir.run_service("flushes_late", "once_409", checks, "")
+        .assert_exit_and_phrases(1, &["writes lost", "which mask it"]);
+}
+
 #[test]
 fn a_scenario_without_checks_gets_a_warning() {
     let dir = project("warning");

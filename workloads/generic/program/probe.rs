@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use host::unit::show_duration;
 use host::{Mono, NoteKind};
-use seed::internal::{ProbeStage, ServiceEvent};
+use seed::internal::{ProbeFailure, ProbeStage, ServerReaction, ServiceEvent};
 use seed::workload::Client;
 
 use super::activity::Activity;
@@ -228,7 +228,17 @@ impl Probe<'_> {
         if !last_line.is_empty() {
             why.push_str(&format!("; its last line: {last_line}"));
         }
-        self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle });
+        let servers = if contacts.is_empty() {
+            ServerReaction::NotContacted
+        } else if contacts.unanswered().is_some() {
+            ServerReaction::Unanswered
+        } else if contacts.server_error().is_some() {
+            ServerReaction::Failed
+        } else {
+            ServerReaction::Replied
+        };
+        let failure = Some(ProbeFailure { servers, has_operations: run.prints_operations });
+        self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle, failure });
     }
 }
 

@@ -64,7 +64,11 @@ impl Probe<'_> {
             } else if clock.now() >= deadline {
                 self.client.record_blocked_threads();
                 let why = format!("was not served within {}: {error}", show_duration(wait));
-                return self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle: false });
+                return self.client.host.emit(ServiceEvent::Unserved {
+                    why,
+                    may_be_idle: false,
+                    failure: None,
+                });
             }
             clock.sleep(pause).await;
             pause = (2 * pause).min(RETRY_PAUSE_MAX);

@@ -32,7 +32,7 @@ case $WAVETANK_PHASE/$style in
         event invoke write "$key" 1; request PUT "$key" 1 || exit; event ok write "$key" 1
         ;;
     after/fresh) ;;
-    after/lock) ;;
+    after/lock | after/once_unread) ;;
     load/lock)
         event invoke acquire l null
         request PUT l 1 || { event fail acquire l null; exit 1; }
@@ -51,7 +51,12 @@ case $WAVETANK_PHASE/$style in
     load/stock) read_key a 100 && write_key a $((${body:-100} - 1)) ;;
     load/hides_errors) write_key a "$WAVETANK_RUN"; read_key a; true ;;
     load/writes_twice) if [ "$WAVETANK_RUN" -lt 2 ]; then write_key a "$WAVETANK_RUN"; else read_key a; fi ;;
-    load/steady | load/no_timeout)
+    load/steady | load/no_timeout | load/once_*)
+        # These cannot start twice. The server refuses the first two with the status in their name.
+        case $style in
+            once_409 | once_500) request PUT "create_${style#once_}" 1 || exit ;;
+            once_locally | once_unread) [ ! -e started ] && : > started || exit ;;
+        esac
         for ((value = WAVETANK_RUN * 1000; ; value++)); do
             event invoke write a $value
             if request PUT a $value; then event ok write a $value; else event info write a $value; fi

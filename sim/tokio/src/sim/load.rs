@@ -226,7 +226,11 @@ impl WorkloadRun for Load {
             let goal = if writes() { "had no write acknowledged" } else { "did not succeed" };
             let mut why = format!("{goal} within {}", show_duration(engine.settle_timeout()));
             why.extend(error.iter().map(|error| format!(": {error}")));
-            engine.host.emit(ServiceEvent::Unserved { why, may_be_idle: error.is_none() });
+            engine.host.emit(ServiceEvent::Unserved {
+                why,
+                may_be_idle: error.is_none(),
+                failure: None,
+            });
         })
     }
 

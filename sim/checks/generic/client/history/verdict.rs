@@ -218,7 +218,7 @@ impl HistoryVerdict {
                  \"invoke\" line before each request, or write each value only once",
                 explainer.describe_operation(read)
             ))
-        } else if unread.is_some() && self.availability.is_served_after_read_back == Some(false) {
+        } else if unread.is_some() && self.availability.has_outage_after_read_back {
             // The client could not read back, and `service_recovers` reports why.
             Conclusion::Holds
         } else if let Some(write) = unread {
