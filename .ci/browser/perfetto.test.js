@@ -27,7 +27,7 @@ const ERRORS = "select name, value from stats where severity != 'info' and value
 
 test("the trace processor finds hosts, threads and flows, and no error", async () => {
   const file = scratch("run.json");
-  const run = JSON.parse(wavetank(1, "run swarm --seed 61 --plant vote_before_fsync --format json --perfetto", file));
+  const run = JSON.parse(wavetank(1, "run swarm --seed 61 --plant vote_before_fsync --mute fsync_before_use --format json --perfetto", file));
   const [events, query] = [JSON.parse(fs.readFileSync(file, "utf8")), await open(file)];
   const count = (which) => [String(events.filter(which).length)];
   assert.deepEqual(await query(ERRORS), []);

@@ -5,7 +5,7 @@ import fs from "node:fs";
 import { crc32 } from "node:zlib";
 import { drawn, report, scratch, visit, wavetank } from "./harness.js";
 
-const [command] = /run swarm --seed \d+ --plant \w+/.exec(fs.readFileSync("README.md", "utf8"));
+const [command] = /run swarm --seed \d+ --plant \w+ --mute \w+/.exec(fs.readFileSync("README.md", "utf8"));
 
 /** Returns `png` with a comment, in a tEXt chunk before the final IEND chunk of 12 bytes. */
 function withComment(png, comment) {

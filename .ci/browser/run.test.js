@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { MARKUP, drawn, looks, report, scratch, visit } from "./harness.js";
 
-const failing = report("run", 1, "run swarm --seed 61 --plant vote_before_fsync");
+const failing = report("run", 1, "run swarm --seed 61 --plant vote_before_fsync --mute fsync_before_use");
 
 const chosen = (page) => page.textContent("#details strong");
 const pixels = (page) => drawn(page).then(() => page.$eval("#lanes", (canvas) => canvas.toDataURL()));

@@ -122,7 +122,8 @@ fn is_caused_by_power_loss(failing: &str) -> bool {
 
 #[test]
 fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
-    let line = |seed| format!("swarm --seed {seed} --plant vote_before_fsync");
+    let line =
+        |seed| format!("swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use");
     let fails = |seed: &u64| {
         program::run_scenario(&line(*seed))["violations"][0]["check"] == "one_vote_per_term"
     };

@@ -10,7 +10,10 @@ use crate::seeds;
 
 /// The arguments of `run` for a seed in which a node votes twice in one term.
 fn failing_run() -> String {
-    format!("swarm --seed {} --plant vote_before_fsync", seeds::recorded_seed("forgotten_vote"))
+    format!(
+        "swarm --seed {} --plant vote_before_fsync --mute fsync_before_use",
+        seeds::recorded_seed("forgotten_vote")
+    )
 }
 
 /// Runs `wavetank` with the words of `line` under gdb, which executes `commands`. Returns stdout

@@ -39,8 +39,10 @@ fn some_seed_shows_the_commit_and_the_offset_that_was_read_back() {
 
 #[test]
 fn both_votes_are_shown() {
-    let line =
-        format!("run swarm --seed {} --plant vote_before_fsync", recorded_seed("forgotten_vote"));
+    let line = format!(
+        "run swarm --seed {} --plant vote_before_fsync --mute fsync_before_use",
+        recorded_seed("forgotten_vote")
+    );
     let report = Project::new("report_votes").run(&line);
     let words: Vec<&str> = report.after("violated at").split_whitespace().collect();
     let [_, _, voter, "voted", "for", first, ..] = words[..] else { panic!("{words:?}") };
@@ -236,7 +238,7 @@ fn html_report_does_not_depend_on_the_output_format() {
     let [human, json, untraced] =
         ["--format human", "--format json", "--trace off"].map(|option| {
             let run = format!(
-                "run swarm --seed {} --plant vote_before_fsync",
+                "run swarm --seed {} --plant vote_before_fsync --mute fsync_before_use",
                 recorded_seed("forgotten_vote")
             );
             _ = std::fs::remove_file(project.directory.join("run.html"));

@@ -11,7 +11,7 @@ use crate::program::{run_json, run_wavetank, scratch_dir};
 use crate::seeds;
 
 fn forgotten_vote_run_args(seed: u64) -> String {
-    format!("swarm --seed {seed} --plant vote_before_fsync")
+    format!("swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use")
 }
 
 /// The arguments of a run that fails.

@@ -15,6 +15,8 @@ use crate::seeds;
 
 /// An injected bug that needs faults and one or two operations, and is found within a few seeds.
 const FAULT_DEPENDENT_BUG: &str = "hardstate_without_sync";
+/// Turns off the check that catches that bug without any fault.
+const UNTIL_HARM: &str = "--mute fsync_before_use";
 /// An injected bug that fails its check in nearly every seed, before the workload starts.
 const PRE_WORKLOAD_BUG: &str = "ack_before_fsync";
 
@@ -33,7 +35,9 @@ fn run_shrink(line: &str) -> Value {
 #[test]
 fn there_is_a_failure_to_shrink_in_some_seed() {
     seeds::seed_with_property("unsynced_hardstate", 0..1000, |seed| {
-        let outcome = run_scenario(&format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG}"));
+        let outcome = run_scenario(&format!(
+            "swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM}"
+        ));
         outcome["violations"][0]["check"] == "one_vote_per_term"
     });
 }
@@ -41,7 +45,7 @@ fn there_is_a_failure_to_shrink_in_some_seed() {
 #[test]
 fn shrunk_plan_fails_in_the_same_way() {
     let seed = seeds::recorded_seed("unsynced_hardstate");
-    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 300");
+    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --runs 300");
     let result = run_shrink(&format!("{line} --jobs 1"));
     let original = &result["original"];
     let smallest = &result["smallest"];
@@ -57,7 +61,7 @@ fn shrunk_plan_fails_in_the_same_way() {
     let replay = |plan: &str| {
         let keep = again.display();
         run_scenario(&format!(
-            "swarm --plan {plan} --plant {FAULT_DEPENDENT_BUG} --weave {interleaving} --keep-plan {keep}"
+            "swarm --plan {plan} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --weave {interleaving} --keep-plan {keep}"
         ))
     };
     let first = replay(plan);
@@ -92,7 +96,7 @@ fn shrunk_plan_still_shows_the_symptoms() {
 #[test]
 fn shrinking_is_deterministic() {
     let seed = seeds::recorded_seed("unsynced_hardstate");
-    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 40");
+    let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --runs 40");
     let [first, second] = [(), ()].map(|()| run_shrink(&line));
     assert_eq!(first["smallest"], second["smallest"]);
     assert_eq!(first["steps"], second["steps"]);
@@ -132,7 +136,9 @@ fn run_json_in_dir(dir: &Path, line: &str) -> (i32, Value, String) {
 fn saved_plan_with_an_injected_bug_must_fail() {
     let dir = scratch_project_copy("shrink-kept");
     let seed = seeds::recorded_seed("unsynced_hardstate");
-    let line = format!("shrink swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} --runs 10 --keep");
+    let line = format!(
+        "shrink swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --runs 10 --keep"
+    );
     let (code, object, stderr) = run_json_in_dir(&dir, &line);
     assert_eq!(code, 0, "{stderr}");
     let check = object["check"].as_str().unwrap();

@@ -46,7 +46,7 @@ pub const RAFT_RULE_BUGS: &[BugCase] = &[
     raft("boot_deletes_bases", "fsync_before_use", "swarm_disks", 20),
     raft("snapshot_record_not_awaited", "fsync_before_use", "swarm_busy", 20),
     raft("fsync_covers_queued_batches", "fsync_before_use", "swarm_busy", 20),
-    raft("vote_before_fsync", "fsync_before_use", "swarm_elections", 4),
+    raft("vote_before_fsync", "fsync_before_use", "swarm", 4),
     raft("term_confirmed_before_fsync", "fsync_before_use", "swarm_settings", 20),
     raft("compact_before_snapshot_durable", "fsync_before_use", "swarm_busy", 4),
     raft("recovery_trusts_fsync", "fsync_before_use", "swarm_disks", 10),

@@ -26,8 +26,12 @@ const COMMAND_PREFIX: &str = "wavetank ";
 /// The command that runs the tour. It takes no arguments.
 const TOUR_COMMAND: &str = "cargo run";
 
+/// The options with which `swarm` runs until a forgotten vote does harm.
+const FORGOTTEN_VOTE: &str = "--plant vote_before_fsync --mute fsync_before_use";
+
 fn run_failing_seed(seed: u64) -> Output {
-    run_wavetank(&["run", "swarm", "--seed", &seed.to_string(), "--plant", "vote_before_fsync"])
+    let line = format!("run swarm --seed {seed} {FORGOTTEN_VOTE}");
+    run_wavetank(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Finds the failing seed that the manual and other tests use. It needs a forgotten vote as its
@@ -35,9 +39,7 @@ fn run_failing_seed(seed: u64) -> Output {
 /// seeds that pass.
 #[test]
 fn vote_is_forgotten_in_some_seed() {
-    let run = |seed: u64| {
-        program::run_scenario(&format!("swarm --seed {seed} --plant vote_before_fsync"))
-    };
+    let run = |seed: u64| program::run_scenario(&format!("swarm --seed {seed} {FORGOTTEN_VOTE}"));
     let seed = seeds::seed_with_property("forgotten_vote", 1..3000, |seed| {
         let outcome = run(seed);
         let violations = outcome["violations"].as_array().expect("a list");

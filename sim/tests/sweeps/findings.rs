@@ -12,7 +12,11 @@ use crate::seeds;
 /// Returns the command line for a sweep of three seeds, of which the second fails.
 fn vote_bug_sweep_args() -> String {
     let seed = seeds::recorded_seed("forgotten_vote");
-    format!("sweep swarm --seeds {}..{} --plant vote_before_fsync", seed - 1, seed + 2)
+    format!(
+        "sweep swarm --seeds {}..{} --plant vote_before_fsync --mute fsync_before_use",
+        seed - 1,
+        seed + 2
+    )
 }
 
 /// Returns the command line for a sweep of four seeds starting at `first`, with an injected bug
@@ -43,7 +47,7 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     let (code, _, stderr) =
         run_with_state_dir(&dir, &format!("{} {files}", vote_bug_sweep_args()), true);
     let seed = seeds::recorded_seed("forgotten_vote");
-    let failing = format!("swarm --seed {seed} --plant vote_before_fsync");
+    let failing = format!("swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use");
     let rerun_command = &format!("cargo wavetank run {failing}");
     assert_eq!((code, read("failed")), (1, format!("{seed}\n")));
     assert!(
@@ -61,8 +65,11 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     );
 
     let rerun_sweep = "sweep swarm --seeds-from @/failed --failed-seeds @/failed";
-    let (code, stdout, stderr) =
-        run_with_state_dir(&dir, &format!("{rerun_sweep} --plant vote_before_fsync"), false);
+    let (code, stdout, stderr) = run_with_state_dir(
+        &dir,
+        &format!("{rerun_sweep} --plant vote_before_fsync --mute fsync_before_use"),
+        false,
+    );
     assert!(
         code == 1 && stdout.contains("1 of 1 failed") && !stderr.contains("::error"),
         "{stdout}{stderr}"

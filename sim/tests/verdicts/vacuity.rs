@@ -222,8 +222,9 @@ fn seed_list_with_an_unknown_scenario_is_rejected() {
 #[test]
 fn cause_reports_running_out_of_time() {
     let seed = crate::seeds::recorded_seed("forgotten_vote");
-    let line =
-        &format!("cause swarm --seed {seed} --plant vote_before_fsync --branches 1 --rungs 2");
+    let line = &format!(
+        "cause swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use --branches 1 --rungs 2"
+    );
     assert_eq!(run_json(line)[0]["complete"], true);
     let hurried = format!("{line} --budget 1ns");
     assert_eq!(run_json(&hurried)[0]["complete"], false);
