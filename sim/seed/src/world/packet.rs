@@ -13,6 +13,8 @@ pub(crate) enum Packet {
     Message(IoClass, Chunks, u64),
     /// The orderly shutdown of one direction.
     Fin,
+    /// Asks whether a closed window has opened. Only a peer that has lost the connection gets one.
+    WindowProbe,
 }
 
 impl Packet {
@@ -20,7 +22,7 @@ impl Packet {
     pub fn payload_len(&self) -> u64 {
         match self {
             Packet::Message(_, body, _) => body.len(),
-            Packet::Fin => 0,
+            Packet::Fin | Packet::WindowProbe => 0,
         }
     }
 }

@@ -134,6 +134,10 @@ impl Network {
         for ticket in receivers.chain(senders.into_iter().flatten()) {
             env.scheduler.complete_request(ticket, Err(kind.into()));
         }
+        let peer = e.peer_endpoint;
+        if !self.endpoints[peer].send_queue.is_empty() {
+            self.probe_closed_window(env, peer);
+        }
     }
 
     /// Closes the socket of a killed process as `close` would. The kernel keeps sending its data.

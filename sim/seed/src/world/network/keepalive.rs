@@ -1,8 +1,8 @@
 //! TCP keepalive. After a connection has been idle, its kernel probes the peer. A live peer
 //! acknowledges the probe, a rebooted one resets the connection, and silence times it out.
 //!
-//! Not modelled: the latency of probes, and the backoff of window probes, which are sent at the idle
-//! interval. Source: tcp(7), and `tcp_keepalive_timer` in net/ipv4/tcp_timer.c.
+//! Not modelled: the latency of probes. Source: tcp(7), and `tcp_keepalive_timer`
+//! in net/ipv4/tcp_timer.c.
 
 use std::io::ErrorKind;
 
@@ -69,13 +69,6 @@ impl Network {
         let idle_until = if is_sending { now } else { idle_since }.saturating_add(nanos(idle));
         if now < idle_until {
             timer.unanswered_probes = 0;
-            // Linux probes a closed window too (`tcp_probe_timer`). That matters only to a peer
-            // that has lost the connection, and resets it.
-            let is_window_closed = e.retransmit_queue.is_empty() && !e.send_queue.is_empty();
-            let peer = e.peer_endpoint;
-            if is_window_closed && !self.endpoints[peer].is_alive_without_error() {
-                self.send_keepalive_probe(env, end);
-            }
             return self.arm_keepalive_timer(env, end, idle_until);
         }
         let gives_up = match e.user_timeout {

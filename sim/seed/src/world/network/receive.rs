@@ -63,6 +63,7 @@ impl Network {
             return;
         }
         match packet {
+            Packet::WindowProbe => unreachable!("a lost connection does not come back"),
             Packet::Fin => {
                 e.eof = true;
                 let has_read_all = e.inbox.is_empty() && !model_bug!("fin_wakes_no_reader");

@@ -82,6 +82,17 @@ impl Network {
         }
     }
 
+    /// Called while the endpoint has data for a closed window, which Linux probes with the backoff
+    /// of a retransmission (`tcp_probe_timer`). A live peer only acknowledges the probes, so they are
+    /// sent only to one that has lost the connection. It resets it, or else the connection times out.
+    pub(super) fn probe_closed_window(&mut self, env: &mut Env, end: usize) {
+        let e = &self.endpoints[end];
+        let is_peer_lost = !self.endpoints[e.peer_endpoint].is_alive_without_error();
+        if is_peer_lost && e.is_alive_without_error() && e.retransmit_queue.is_empty() {
+            self.retransmit_later(env, end, Packet::WindowProbe);
+        }
+    }
+
     /// When the user timeout breaks a connection whose window stays full. Linux counts it from the
     /// first window probe, which it sends one retransmission timeout after the window has closed
     /// (`tcp_probe_timer`).

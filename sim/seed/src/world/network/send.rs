@@ -89,6 +89,7 @@ impl Network {
         }
         let e = &self.endpoints[end];
         if !e.send_queue.is_empty() || !e.window_has_room(env, body.len()) {
+            self.probe_closed_window(env, end);
             return Some(body);
         }
         let packet = e.build_packet(env, class, body);
