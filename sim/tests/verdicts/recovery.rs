@@ -212,7 +212,7 @@ fn a_client_that_cannot_start_twice_is_the_fault_of_the_test() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow tier"]
 fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
     let dir = project("once_styles");
     let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
@@ -227,7 +227,7 @@ fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow tier"]
 fn a_broken_service_fails_with_a_client_that_cannot_start_twice() {
     let dir = project("once_broken");
     let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
