@@ -42,42 +42,25 @@ pub struct PlotPoint {
 impl ScatterPlot {
     /// Renders the plot for the terminal, indented by two spaces.
     pub fn render_text(&self) -> String {
-        let point = |s: &PlotPoint| AsciiPlotPoint {
-            x: s.x_with_ci[0],
-            y: s.y_with_ci[0],
-            mark: s.table_marks.chars().next(),
-        };
-        let points: Vec<AsciiPlotPoint> = self.points.iter().map(point).collect();
-        let picture = render_ascii([&self.axis_labels[0], &self.axis_labels[1]], &points);
+        let picture = render_ascii([&self.axis_labels[0], &self.axis_labels[1]], &self.points);
         picture.lines().map(|line| format!("  {line}\n")).collect()
     }
 }
 
-/// A point of the terminal plot, which has no confidence intervals.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct AsciiPlotPoint {
-    /// The value on the horizontal axis.
-    pub x: f64,
-    /// The value on the vertical axis.
-    pub y: f64,
-    /// The cell's most important mark, if it has any.
-    pub mark: Option<char>,
-}
-
 /// Renders `points` as an ASCII plot. `x` and `y` are the axis labels, with units.
-fn render_ascii([x, y]: [&str; 2], points: &[AsciiPlotPoint]) -> String {
-    let values = |of: fn(&AsciiPlotPoint) -> f64| points.iter().map(of).collect::<Vec<_>>();
-    let x_axis = Axis::from_values(&values(|p| p.x), &[]);
-    let y_axis = Axis::from_values(&values(|p| p.y), &[]);
+fn render_ascii([x, y]: [&str; 2], points: &[PlotPoint]) -> String {
+    let values = |of: fn(&PlotPoint) -> f64| points.iter().map(of).collect::<Vec<_>>();
+    let x_axis = Axis::from_values(&values(|p| p.x_with_ci[0]), &[]);
+    let y_axis = Axis::from_values(&values(|p| p.y_with_ci[0]), &[]);
     let position = |axis: &Axis, value: f64, length: usize| {
         (axis.position_of(value) * (length - 1) as f64).round() as usize
     };
     let mut grid = vec![vec![' '; PLOT_COLUMNS]; PLOT_ROWS];
     let priority = |mark: char| MARKS_ASCENDING_PRIORITY.iter().position(|known| *known == mark);
     for point in points {
-        let mark = point.mark.unwrap_or(UNMARKED_SYMBOL);
-        let row = PLOT_ROWS - 1 - position(&y_axis, point.y, PLOT_ROWS);
-        let current = &mut grid[row][position(&x_axis, point.x, PLOT_COLUMNS)];
+        let mark = point.table_marks.chars().next().unwrap_or(UNMARKED_SYMBOL);
+        let row = PLOT_ROWS - 1 - position(&y_axis, point.y_with_ci[0], PLOT_ROWS);
+        let current = &mut grid[row][position(&x_axis, point.x_with_ci[0], PLOT_COLUMNS)];
         if priority(mark) >= priority(*current) {
             *current = mark;
         }
@@ -126,9 +109,13 @@ mod tests {
 
     use super::*;
 
+    fn point(x: f64, y: f64, mark: Option<char>) -> PlotPoint {
+        let table_marks = String::from_iter(mark);
+        PlotPoint { x_with_ci: [x; 3], y_with_ci: [y; 3], table_marks, label: String::new() }
+    }
+
     #[test]
     fn pareto_front_is_at_the_lower_left() {
-        let point = |x, y, mark| AsciiPlotPoint { x, y, mark };
         let points = [
             point(170.0, 1.2e3, Some('x')),
             point(217.0, 301.0, Some('x')),
@@ -161,7 +148,7 @@ needless_elections /h (log scale)
 
     #[test]
     fn most_important_mark_wins_on_overlap() {
-        let at = |mark| AsciiPlotPoint { x: 1.0, y: 1.0, mark };
+        let at = |mark| point(1.0, 1.0, mark);
         let text = render_ascii(["a", "b"], &[at(Some('>')), at(None), at(Some('x'))]);
         assert!(text.contains('>') && !text.contains('x'), "{text}");
     }
@@ -171,8 +158,7 @@ needless_elections /h (log scale)
         fn plot_has_a_fixed_size(
             points in prop::collection::vec((0.0f64..1e9, prop_oneof![Just(0.0), 0.0f64..1e3]), 0..50),
         ) {
-            let points: Vec<AsciiPlotPoint> =
-                points.into_iter().map(|(x, y)| AsciiPlotPoint { x, y, mark: None }).collect();
+            let points: Vec<_> = points.into_iter().map(|(x, y)| point(x, y, None)).collect();
             let text = render_ascii(["a ms", "b /h"], &points);
             prop_assert_eq!(text.lines().count(), 16);
             prop_assert!(text.lines().all(|l| l.chars().count() <= 90 && l.trim_end() == l));
