@@ -4,7 +4,6 @@
 //!
 //! Not supported: the metric names of other systems.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use host::text;
@@ -14,8 +13,8 @@ use kernel::doc::{Problem, SettingsReader, TomlDoc};
 use kernel::error::{Error, join_problems};
 use kernel::registry::Registry;
 use kernel::scenario::{Compare, Symptom};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
+use serde_json::Value;
 
 /// The metrics and check violations that the user observed.
 #[derive(Default)]
@@ -83,52 +82,28 @@ impl UserObservations {
     }
 }
 
-/// The relevant fields of `run --format json`. The line may be written by hand, so any part may be
-/// missing.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct RunOutputJson {
-    measures: DefaultOnTypeMismatch<BTreeMap<String, DefaultOnTypeMismatch<Option<f64>>>>,
-    units: DefaultOnTypeMismatch<BTreeMap<String, DefaultOnTypeMismatch<Option<String>>>>,
-    violations: DefaultOnTypeMismatch<Vec<DefaultOnTypeMismatch<Option<ViolationJson>>>>,
-}
-
-#[derive(Deserialize)]
-struct ViolationJson {
-    check: String,
-}
-
-/// A `T`, or its default if the JSON has a value of another type.
-#[derive(Default)]
-struct DefaultOnTypeMismatch<T>(T);
-
-impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for DefaultOnTypeMismatch<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = serde_json::Value::deserialize(deserializer)?;
-        Ok(DefaultOnTypeMismatch(T::deserialize(value).unwrap_or_default()))
-    }
-}
-
-/// Reads the first JSON value of `text`.
+/// Reads the first JSON value of `text`, in the format of `run --format json`. It may be written by
+/// hand, so parts that are missing or have another type are ignored.
 fn parse_json_observations(
     text: &str,
     registry: &Registry,
 ) -> Result<UserObservations, serde_json::Error> {
-    let DefaultOnTypeMismatch::<RunOutputJson>(run) =
-        DefaultOnTypeMismatch::deserialize(&mut serde_json::Deserializer::from_str(text))?;
+    let run = Value::deserialize(&mut serde_json::Deserializer::from_str(text))?;
     let metric = |&(name, _): &(&'static str, _)| {
-        let (unit, scale) = match run.units.0.get(name)?.0.as_deref()? {
+        let (unit, scale) = match run["units"][name].as_str()? {
             "ms" => (MetricUnit::Time, 1e6),
             "bytes" => (MetricUnit::Bytes, 1.0),
             "1/s" => (MetricUnit::Rate, 1e3),
             "ratio" => (MetricUnit::Ratio, 1e3),
             _ => (MetricUnit::Count, 1.0),
         };
-        let value = (run.measures.0.get(name)?.0? * scale).round() as u64;
+        let value = (run["measures"][name].as_f64()? * scale).round() as u64;
         Some(Measure { name, value, unit })
     };
     let metrics = registry.measures.iter().filter_map(metric).collect();
-    let violated_checks = run.violations.0.into_iter().filter_map(|v| Some(v.0?.check)).collect();
+    let violations = run["violations"].as_array().into_iter().flatten();
+    let violated_checks =
+        violations.filter_map(|v| Some(v["check"].as_str()?.to_string())).collect();
     Ok(UserObservations { metrics, violated_checks })
 }
 
