@@ -4,66 +4,76 @@
 
 use seed::check::MetricUnit;
 use seed::outcome::{FailureClass, NoEffectReason, Outcome, Verdict, exit};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::column::{Column, RawMetric};
 use super::lower_bounds::is_lower_bound;
 
 /// The result of one run of a cell.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(into = "StoredStudyRunRow")]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StudyRunRow {
     /// The hash of the cell's inputs.
     pub cell: String,
     pub seed: u64,
     pub verdict: Verdict,
+    #[serde(with = "class_or_empty")]
     pub class: Option<FailureClass>,
     /// The virtual duration of the load phase, in nanoseconds.
     pub load_ns: u64,
     /// The measurements, by column.
+    #[serde(flatten, serialize_with = "StoredMetrics::write")]
+    #[serde(deserialize_with = "StoredMetrics::read")]
     pub data: Vec<Option<RawMetric>>,
     /// The kinds of fault that were planned but never fired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfired_faults: Vec<String>,
     /// The kind of each fault that was due after the load had ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub late_faults: Vec<String>,
     /// The indices of the columns that the end of the load or of the run cut off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off_columns: Vec<usize>,
 }
 
-/// A [`StudyRunRow`] in the format of the file.
-#[derive(Serialize, Deserialize)]
-struct StoredStudyRunRow {
-    cell: String,
-    seed: u64,
-    verdict: Verdict,
-    /// The failure class, or an empty string.
-    class: String,
-    load_ns: u64,
-    values: Vec<Option<u64>>,
-    units: Vec<Option<String>>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    unfired_faults: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    late_faults: Vec<String>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    cut_off_columns: Vec<usize>,
+/// Stores a failure class as its name, and no class as an empty string.
+mod class_or_empty {
+    use seed::outcome::FailureClass;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(
+        class: &Option<FailureClass>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        to.serialize_str(class.map_or("", FailureClass::word))
+    }
+
+    pub fn deserialize<'a, D: Deserializer<'a>>(from: D) -> Result<Option<FailureClass>, D::Error> {
+        let name = String::deserialize(from)?;
+        Ok(FailureClass::ALL.iter().copied().find(|known| known.word() == name))
+    }
 }
 
-impl From<StudyRunRow> for StoredStudyRunRow {
-    fn from(row: StudyRunRow) -> StoredStudyRunRow {
-        let data = || row.data.iter().copied();
-        StoredStudyRunRow {
-            seed: row.seed,
-            verdict: row.verdict,
-            class: row.class.map_or("", FailureClass::word).to_string(),
-            load_ns: row.load_ns,
-            values: data().map(|datum| Some(datum?.0)).collect(),
-            units: data().map(|datum| Some(datum?.1.as_str().to_string())).collect(),
-            cell: row.cell,
-            unfired_faults: row.unfired_faults,
-            late_faults: row.late_faults,
-            cut_off_columns: row.cut_off_columns,
-        }
+/// The measurements of a row, as the two parallel lists that the file has.
+#[derive(Serialize, Deserialize)]
+struct StoredMetrics {
+    values: Vec<Option<u64>>,
+    units: Vec<Option<String>>,
+}
+
+impl StoredMetrics {
+    fn write<S: Serializer>(data: &[Option<RawMetric>], to: S) -> Result<S::Ok, S::Error> {
+        let values = data.iter().map(|datum| datum.map(|(value, _)| value)).collect();
+        let units = data.iter().map(|datum| datum.map(|(_, unit)| unit.as_str().into())).collect();
+        StoredMetrics { values, units }.serialize(to)
+    }
+
+    fn read<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<Option<RawMetric>>, D::Error> {
+        let StoredMetrics { values, units } = StoredMetrics::deserialize(from)?;
+        let datum = |(value, unit): (Option<u64>, Option<String>)| {
+            let unit = unit?;
+            Some((value?, MetricUnit::ALL.into_iter().find(|known| known.as_str() == unit)?))
+        };
+        Ok(values.into_iter().zip(units).map(datum).collect())
     }
 }
 
@@ -111,35 +121,7 @@ impl StudyRunRow {
 
     /// Parses a stored line or a worker's response.
     pub fn parse(text: &str) -> Option<StudyRunRow> {
-        let StoredStudyRunRow {
-            cell,
-            seed,
-            verdict,
-            class,
-            load_ns,
-            values,
-            units,
-            unfired_faults,
-            late_faults,
-            cut_off_columns,
-        } = serde_json::from_str(text).ok()?;
-        let class = FailureClass::ALL.iter().copied().find(|known| known.word() == class);
-        let datum = |(value, unit): (Option<u64>, Option<String>)| {
-            let unit = unit?;
-            Some((value?, MetricUnit::ALL.into_iter().find(|known| known.as_str() == unit)?))
-        };
-        let data = values.into_iter().zip(units).map(datum).collect();
-        Some(StudyRunRow {
-            cell,
-            seed,
-            verdict,
-            class,
-            load_ns,
-            data,
-            unfired_faults,
-            late_faults,
-            cut_off_columns,
-        })
+        serde_json::from_str(text).ok()
     }
 
     /// The exit code of this run alone.
