@@ -12,6 +12,7 @@ use std::sync::mpsc::Sender;
 use super::row::StudyRunRow;
 use super::worker::{SeedNotRunResponse, StudyWorkerRequest};
 use crate::error::Error;
+use crate::json::to_json_line;
 use crate::parallel::lock_ignoring_poison;
 use crate::worker::{SeedResponse, TaskSource, WorkerMessage, WorkerProcess};
 
@@ -43,12 +44,7 @@ impl TaskSource for CellSeedRangeQueue {
     }
 
     fn worker_request_line(&self, task: &CellSeedRange, seeds: &Range<u64>) -> String {
-        StudyWorkerRequest {
-            cell_index: task.cell_index,
-            start_seed: seeds.start,
-            end_seed: seeds.end,
-        }
-        .to_line()
+        to_json_line(&StudyWorkerRequest { cell_index: task.cell_index, seeds: seeds.clone() })
     }
 
     fn seed_label(&self, task: &CellSeedRange, seed: u64) -> String {

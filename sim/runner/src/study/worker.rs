@@ -6,6 +6,7 @@
 //! Unlike in a sweep, no seed is run twice. Use `verify` or `sweep` to check that a scenario is
 //! deterministic.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use host::unit::Size;
@@ -37,30 +38,11 @@ pub struct SeedNotRunResponse {
 }
 
 /// A request to run a range of seeds in one cell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StudyWorkerRequest {
     /// The index of the cell.
     pub cell_index: usize,
-    /// The first seed.
-    pub start_seed: u64,
-    /// The end of the seed range (exclusive).
-    pub end_seed: u64,
-}
-
-impl StudyWorkerRequest {
-    /// Encodes the request as a line for the worker's stdin.
-    pub fn to_line(self) -> String {
-        format!("{} {} {}\n", self.cell_index, self.start_seed, self.end_seed)
-    }
-
-    fn parse(line: &str) -> Option<StudyWorkerRequest> {
-        let mut numbers = line.split(' ').map(|n| n.parse::<u64>().ok());
-        let mut next = || numbers.next().flatten();
-        let cell_index = next()? as usize;
-        let start_seed = next()?;
-        let end_seed = next()?;
-        Some(StudyWorkerRequest { cell_index, start_seed, end_seed })
-    }
+    pub seeds: Range<u64>,
 }
 
 /// Returns the arguments for a worker that runs cells of `spec` with the given `memory` limit.
@@ -80,15 +62,14 @@ pub fn serve_study_requests(
     let loaded = LoadedStudy::new(session, &spec)?;
     send_response(&WorkerHandshake::new(&loaded.study.name));
     let mut cached_cell: Option<(usize, String, Arc<Scenario>)> = None;
-    for StudyWorkerRequest { cell_index, start_seed, end_seed } in
-        spawn_request_reader(StudyWorkerRequest::parse)?
-    {
+    let parse = |line: &str| serde_json::from_str(line).ok();
+    for StudyWorkerRequest { cell_index, seeds } in spawn_request_reader(parse)? {
         if cached_cell.as_ref().is_none_or(|(at, ..)| *at != cell_index) {
             let scenario = loaded.load_cell_scenario(session, cell_index)?;
             cached_cell = Some((cell_index, loaded.cell_hash(&scenario), scenario));
         }
         let Some((_, key, scenario)) = &cached_cell else { continue };
-        for seed in start_seed..end_seed {
+        for seed in seeds {
             let options = Options::seed(seed);
             match try_run(scenario, session.registry, &options, Default::default(), None) {
                 Ok(run) => {
@@ -111,8 +92,8 @@ mod tests {
 
     #[test]
     fn requests_round_trip() {
-        let request = StudyWorkerRequest { cell_index: 3, start_seed: 5, end_seed: u64::MAX };
-        assert_eq!(StudyWorkerRequest::parse(request.to_line().trim_end()), Some(request));
-        assert_eq!(StudyWorkerRequest::parse("3 5"), None);
+        let request = StudyWorkerRequest { cell_index: 3, seeds: 5..u64::MAX };
+        let line = crate::json::to_json_line(&request);
+        assert_eq!(serde_json::from_str::<StudyWorkerRequest>(&line).unwrap(), request);
     }
 }
