@@ -177,52 +177,31 @@ fn read_overrides(r: &mut SettingsReader<'_>) -> Vec<(String, String)> {
     out
 }
 
-/// Reports an unknown name, and suggests the closest match.
-fn report_unknown_name(
+/// Returns the index of `name` in `known`, or reports it and suggests the closest match.
+fn find_name(
     r: &mut SettingsReader<'_>,
     key: &str,
     noun: &str,
     name: &str,
     known: Vec<&str>,
-) {
-    let hint = match suggest_spelling(name, known.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("expected one of: {}", known.join(", ")),
-    };
-    r.add_problem(key, format!("unknown {noun} `{name}`; {hint}"));
-}
-
-fn find_column(
-    r: &mut SettingsReader<'_>,
-    key: &str,
-    name: &str,
-    columns: &[Column],
 ) -> Option<usize> {
-    let index = columns.iter().position(|c| c.name == name);
+    let index = known.iter().position(|it| *it == name);
     if index.is_none() {
-        let known = columns.iter().map(|c| c.name.as_str()).collect();
-        report_unknown_name(r, key, "[measures] column", name, known);
+        let hint = match suggest_spelling(name, known.iter().copied()) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("expected one of: {}", known.join(", ")),
+        };
+        r.add_problem(key, format!("unknown {noun} `{name}`; {hint}"));
     }
     index
 }
 
-fn find_param(
-    r: &mut SettingsReader<'_>,
-    key: &str,
-    name: &str,
-    params: &[Param],
-) -> Option<usize> {
-    let index = params.iter().position(|p| p.name == name);
-    if index.is_none() {
-        report_unknown_name(
-            r,
-            key,
-            "parameter",
-            name,
-            params.iter().map(|p| p.name.as_str()).collect(),
-        );
-    }
-    index
+fn find_column(r: &mut SettingsReader<'_>, key: &str, name: &str, all: &[Column]) -> Option<usize> {
+    find_name(r, key, "[measures] column", name, all.iter().map(|c| c.name.as_str()).collect())
+}
+
+fn find_param(r: &mut SettingsReader<'_>, key: &str, name: &str, all: &[Param]) -> Option<usize> {
+    find_name(r, key, "parameter", name, all.iter().map(|p| p.name.as_str()).collect())
 }
 
 fn read_params(r: &mut SettingsReader<'_>) -> Vec<Param> {
