@@ -266,7 +266,11 @@ impl SweepSummary<'_> {
             table_row([name, &count])
         };
         let rows: Vec<Vec<String>> = self.tally.sometimes_counts.iter().map(to_row).collect();
-        render_table_section(const { checked_glossary_term("sometimes") }, None, rows)
+        if rows.is_empty() {
+            return String::new();
+        }
+        let heading = const { checked_glossary_term("sometimes") };
+        format!("  {heading}\n{}", render_table(rows, 4, None))
     }
 
     fn render_fault_counts(&self, colour: ColourMode) -> String {
@@ -311,14 +315,9 @@ impl SweepSummary<'_> {
             }
             false => String::new(),
         };
-        render_table_section(
-            const { checked_glossary_term("faults") },
-            Some(table_row(
-                const { require_defined_headings(["", "planned", "fired", "effects"]) },
-            )),
-            rows,
-        ) + &idle
-            + &harmless
+        let headings =
+            const { require_defined_headings(["faults", "planned", "fired", "effects"]) };
+        render_number_table(headings, rows) + &idle + &harmless
     }
 
     fn render_metrics(&self) -> String {
@@ -332,13 +331,9 @@ impl SweepSummary<'_> {
         };
         let rows: Vec<Vec<String>> =
             listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
-        render_table_section(
-            const { checked_glossary_term("metrics") },
-            Some(table_row(
-                const { require_defined_headings(["", "p50", "max", "nonzero seeds"]) },
-            )),
-            rows,
-        )
+        let headings =
+            const { require_defined_headings(["metrics", "p50", "max", "nonzero seeds"]) };
+        render_number_table(headings, rows)
     }
 
     fn render_verdict(&self, colour: ColourMode) -> String {
@@ -521,20 +516,11 @@ impl SweepSummary<'_> {
     }
 }
 
-fn render_table_section(
-    heading: &str,
-    columns: Option<Vec<String>>,
-    rows: Vec<Vec<String>>,
-) -> String {
+/// Renders a table with names in its first column and numbers in the others, unless it has no rows.
+fn render_number_table(headings: [&str; 4], mut rows: Vec<Vec<String>>) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let right = columns.as_ref().map(|_| 1);
-    let columns = columns.into_iter();
-    let mut all: Vec<Vec<String>> = columns.chain(rows).collect();
-    if right.is_some() {
-        all[0][0] = heading.to_string();
-        return render_table(all, 2, right);
-    }
-    format!("  {heading}\n{}", render_table(all, 4, None))
+    rows.insert(0, table_row(headings));
+    render_table(rows, 2, Some(1))
 }
