@@ -59,7 +59,8 @@ pub(super) fn run_seeds_until_caught(
 }
 
 /// The number of seeds or the CPU time until a bug was caught, or a lower bound if it was not.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The order of the variants makes censored times sort after all others.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(super) enum TimeToCatch<T> {
     /// The bug was caught after this long.
     Caught(T),
@@ -67,14 +68,16 @@ pub(super) enum TimeToCatch<T> {
     Censored(T),
 }
 
-impl<T: Copy> TimeToCatch<T> {
-    /// Returns `spent` as a waiting time, censored if the range did not catch the bug.
-    pub fn new(result: &SeedRangeResult, spent: T) -> TimeToCatch<T> {
-        if result.first_catch.is_some() {
-            TimeToCatch::Caught(spent)
-        } else {
-            TimeToCatch::Censored(spent)
-        }
+impl<T: Copy + PartialOrd> TimeToCatch<T> {
+    /// Returns what each range `spent`, in ascending order, censored if it did not catch the bug.
+    pub fn sorted(ranges: &[SeedRangeResult], spent: impl Fn(&SeedRangeResult) -> T) -> Vec<Self> {
+        let time = |range: &SeedRangeResult| match range.first_catch {
+            Some(_) => TimeToCatch::Caught(spent(range)),
+            None => TimeToCatch::Censored(spent(range)),
+        };
+        let mut all: Vec<Self> = ranges.iter().map(time).collect();
+        all.sort_by(|a, b| a.partial_cmp(b).expect("a time is never NaN"));
+        all
     }
 
     /// The value, unless it is censored.
@@ -91,20 +94,6 @@ impl<T: Copy> TimeToCatch<T> {
             TimeToCatch::Caught(value) => text(value),
             TimeToCatch::Censored(value) => format!("> {}", text(value)),
         }
-    }
-
-    /// Sorts by value, with censored times after all others.
-    pub fn sorted(
-        mut all: Vec<TimeToCatch<T>>,
-        by: impl Fn(&T, &T) -> std::cmp::Ordering,
-    ) -> Vec<TimeToCatch<T>> {
-        all.sort_by(|a, b| match (a, b) {
-            (TimeToCatch::Caught(a), TimeToCatch::Caught(b))
-            | (TimeToCatch::Censored(a), TimeToCatch::Censored(b)) => by(a, b),
-            (TimeToCatch::Caught(_), TimeToCatch::Censored(_)) => std::cmp::Ordering::Less,
-            (TimeToCatch::Censored(_), TimeToCatch::Caught(_)) => std::cmp::Ordering::Greater,
-        });
-        all
     }
 }
 
@@ -140,9 +129,7 @@ mod tests {
     }
 
     fn seeds_to_catch_quantiles(lengths: &[(u64, bool)]) -> [Option<u64>; 2] {
-        let all =
-            make_range_results(lengths).iter().map(|h| TimeToCatch::new(h, h.seeds_run)).collect();
-        let all = TimeToCatch::sorted(all, u64::cmp);
+        let all = TimeToCatch::sorted(&make_range_results(lengths), |range| range.seeds_run);
         [50, 95].map(|percent| quantile(&all, percent).and_then(|wait| wait.uncensored()))
     }
 

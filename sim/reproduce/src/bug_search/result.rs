@@ -69,13 +69,8 @@ impl BugCatchStats {
         cpu_fraction: f64,
         shrunk_size: Option<ShrunkCaseSize>,
     ) -> Option<BugCatchStats> {
-        let seeds = ranges.iter().map(|r| TimeToCatch::new(r, r.seeds_run)).collect();
-        let cpu = ranges
-            .iter()
-            .map(|r| TimeToCatch::new(r, r.wall_time.as_secs_f64() * cpu_fraction))
-            .collect();
-        let seeds = TimeToCatch::sorted(seeds, u64::cmp);
-        let cpu = TimeToCatch::sorted(cpu, f64::total_cmp);
+        let seeds = TimeToCatch::sorted(ranges, |r| r.seeds_run);
+        let cpu = TimeToCatch::sorted(ranges, |r| r.wall_time.as_secs_f64() * cpu_fraction);
         let mut checks: BTreeMap<&str, usize> = BTreeMap::new();
         for catch in ranges.iter().filter_map(|r| r.first_catch.as_ref()) {
             *checks.entry(&catch.failed_check).or_default() += 1;
