@@ -14,6 +14,6 @@ mod profile;
 mod text;
 
 pub use cost::MeasuredCosts;
-pub use measure::{CalibrationConfig, run_calibration};
+pub use measure::run_calibration;
 pub use profile::{check_output_file_name, render_profile_toml};
 pub use text::render_calibration;

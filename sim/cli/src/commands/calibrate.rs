@@ -11,7 +11,7 @@ use kernel::files::write_atomically;
 use kernel::outcome::exit;
 use kernel::session::Session;
 use report::terminal::{print_stderr, print_stdout};
-use reproduce::calibration::{self, CalibrationConfig};
+use reproduce::calibration;
 
 use crate::args::OutputFormat;
 
@@ -45,10 +45,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
         calibration::check_output_file_name(path)?;
     }
     let date = args.date.clone().map_or_else(today, Ok).map_err(Error::usage)?;
-    let costs = calibration::run_calibration(
-        session.registry,
-        CalibrationConfig { rounds: args.rounds, date },
-    )?;
+    let costs = calibration::run_calibration(session.registry, args.rounds, date)?;
     print_stdout(&match args.format {
         OutputFormat::Json => kernel::json::to_json_line(&costs),
         OutputFormat::Human => calibration::render_calibration(&costs),

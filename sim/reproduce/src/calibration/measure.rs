@@ -16,15 +16,6 @@ use super::environment::CalibrationEnvironment;
 /// The minimum duration of a round.
 const ROUND_DURATION_MIN: Duration = Duration::from_millis(2);
 
-/// The configuration of a calibration.
-#[derive(Debug)]
-pub struct CalibrationConfig {
-    /// How many times each benchmark is timed; at least 1.
-    pub rounds: u64,
-    /// The date to record, as YYYY-MM-DD.
-    pub date: String,
-}
-
 /// One kind of work at one input size.
 struct Benchmark {
     input_bytes: u64,
@@ -35,18 +26,27 @@ struct Benchmark {
     samples_ns: Vec<f64>,
 }
 
+impl Benchmark {
+    async fn time_round(&mut self) -> Duration {
+        let started = Instant::now();
+        std::hint::black_box((self.run_repetitions)(self.repetitions_per_round).await);
+        started.elapsed()
+    }
+}
+
 /// One kind of work, with a benchmark for each input size.
 struct BenchmarkGroup {
     calibration: Microbenchmark,
     benchmarks: Vec<Benchmark>,
 }
 
-/// Measures every kind of work in the registry.
+/// Times every kind of work in the registry `rounds` times (at least once). `date` is the date to
+/// record, as YYYY-MM-DD.
 pub fn run_calibration(
     registry: &Registry,
-    config: CalibrationConfig,
+    rounds: u64,
+    date: String,
 ) -> Result<MeasuredCosts, Error> {
-    let CalibrationConfig { rounds, date } = config;
     let environment = CalibrationEnvironment::detect(date);
     if registry.calibrations.is_empty() {
         return Err(Error::usage("nothing to calibrate: no node registers a calibration"));
@@ -80,14 +80,8 @@ fn run_benchmark_rounds(
             let mut kinds = prepare_benchmarks(&host, calibrations).await;
             for _ in 0..rounds {
                 for benchmark in kinds.iter_mut().flat_map(|k| &mut k.benchmarks) {
-                    let spent = time_repetitions(
-                        &mut benchmark.run_repetitions,
-                        benchmark.repetitions_per_round,
-                    )
-                    .await;
-                    benchmark
-                        .samples_ns
-                        .push(spent.as_nanos() as f64 / benchmark.repetitions_per_round as f64);
+                    let spent_ns = benchmark.time_round().await.as_nanos() as f64;
+                    benchmark.samples_ns.push(spent_ns / benchmark.repetitions_per_round as f64);
                     let _ = tick.send(());
                 }
             }
@@ -95,11 +89,8 @@ fn run_benchmark_rounds(
         }
     });
     let mut progress = ProgressLine::new("calibrate", total).with_item_noun("rounds");
-    for n in 1.. {
-        match ticks.recv() {
-            Ok(()) => progress.tick(n, 0),
-            Err(_) => break,
-        }
+    for (count, ()) in (1..).zip(ticks) {
+        progress.tick(count, 0);
     }
     progress.clear();
     let kinds = result.recv().map_err(|_| failure(machine.panics().join("; ")));
@@ -113,27 +104,18 @@ async fn prepare_benchmarks(host: &Host, calibrations: Vec<Microbenchmark>) -> V
     for calibration in calibrations {
         let mut benchmarks = Vec::new();
         for &input_bytes in calibration.sizes {
-            let mut run_repetitions = (calibration.prepare)(host, input_bytes);
-            let mut repetitions_per_round = 1;
-            while time_repetitions(&mut run_repetitions, repetitions_per_round).await
-                < ROUND_DURATION_MIN
-            {
-                repetitions_per_round *= 2;
-            }
-            benchmarks.push(Benchmark {
+            let mut benchmark = Benchmark {
                 input_bytes,
-                run_repetitions,
-                repetitions_per_round,
+                run_repetitions: (calibration.prepare)(host, input_bytes),
+                repetitions_per_round: 1,
                 samples_ns: Vec::new(),
-            });
+            };
+            while benchmark.time_round().await < ROUND_DURATION_MIN {
+                benchmark.repetitions_per_round *= 2;
+            }
+            benchmarks.push(benchmark);
         }
         kinds.push(BenchmarkGroup { calibration, benchmarks });
     }
     kinds
-}
-
-async fn time_repetitions(job: &mut BenchmarkFn, repetitions: u64) -> Duration {
-    let started = Instant::now();
-    std::hint::black_box(job(repetitions).await);
-    started.elapsed()
 }
