@@ -105,7 +105,7 @@ pub(crate) fn parse_history(line: &str) -> Result<History, LineError> {
     let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string().into()) };
     check_version_and_fields(&line)?;
-    let id = parse_history_id(&line)?;
+    let id = parse_id(&line)?.clone();
     let data_model = parse_model(&line)?;
     let nil_is_absent = parse_nil_is_absent(&line)?;
     let ops = get_ops_array(&line)?;
@@ -133,9 +133,9 @@ pub(crate) fn parse_history(line: &str) -> Result<History, LineError> {
     Ok(History { id, events, content })
 }
 
-pub(crate) fn parse_history_id(line: &Map<String, Value>) -> Result<Value, String> {
-    Ok(match line.get("id") {
-        Some(id @ (Value::String(_) | Value::Number(_))) => id.clone(),
+pub(crate) fn parse_id(object: &Map<String, Value>) -> Result<&Value, String> {
+    Ok(match object.get("id") {
+        Some(id @ (Value::String(_) | Value::Number(_))) => id,
         Some(_) => return Err("`id` is neither a string nor a number".to_string()),
         None => return Err("`id` is missing".to_string()),
     })
@@ -216,7 +216,7 @@ impl RawOp<'_> {
     }
 
     /// Builds the operation from its interpreted action.
-    fn as_op<A>(&self, action: A) -> Op<A> {
+    pub(crate) fn as_op<A>(&self, action: A) -> Op<A> {
         let id = self.id.clone();
         let client = self.client.clone();
         Op {
@@ -239,10 +239,7 @@ pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, String> {
         Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(value.to_string())),
         Some(_) => Err(format!("`{name}` is neither a string nor a number")),
     };
-    let id = op.get("id").ok_or("`id` is missing")?;
-    if !matches!(id, Value::String(_) | Value::Number(_)) {
-        return Err("`id` is neither a string nor a number".to_string());
-    }
+    let id = parse_id(op)?;
     let position = |name: &str| match op.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => {

@@ -17,7 +17,7 @@ use crate::history::{Action, Op, Status};
 use crate::judgement::{History, HistoryOps};
 use crate::kafka::{self, KafkaOp};
 use crate::line::{
-    check_version_and_fields, get_ops_array, parse_history, parse_history_id, parse_nil_is_absent,
+    check_version_and_fields, get_ops_array, parse_history, parse_id, parse_nil_is_absent,
     parse_raw_op,
 };
 
@@ -76,7 +76,7 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
     let nil_reads_any = !parse_nil_is_absent(&line)?;
     let options =
         Options { model, init, nil_reads_any, failed_cas_compared: false, ..options.clone() };
-    Ok(Line::Judged(parse_history_id(&line)?, recording.judge(&options)?))
+    Ok(Line::Judged(parse_id(&line)?.clone(), recording.judge(&options)?))
 }
 
 /// Judges a history of `crate::parse` if `History::judge` would give the wrong verdict.
@@ -135,21 +135,8 @@ fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
             (_, [one]) => Datum::of(one),
             _ => return Err(format!("op {}: more than one value in `in`", i + 1)),
         };
-        ops.push(RecordedOp {
-            id: op.id.clone(),
-            process: op.client.unwrap_or_else(|| "-".to_string()),
-            f: op.f.to_string(),
-            key: op.key.map(|_| Datum::of(&json["key"])),
-            input,
-            output: if op.status == Status::Ok { Datum::of(op.output) } else { Datum::Absent },
-            invoke_position: op.call_position,
-            return_position: op.return_position,
-            status: op.status,
-            is_final: false,
-            jepsen_index: None,
-            predecessor_index: None,
-            seeks_to_beginning: false,
-        });
+        let recorded = recorded_op(&op.as_op(()), op.f, input, Some(Datum::of(op.output)));
+        ops.push(RecordedOp { key: op.key.map(|_| Datum::of(&json["key"])), ..recorded });
     }
     Ok(to_recording(ops))
 }
