@@ -153,28 +153,18 @@ impl<'a> ObservedPartition<'a> {
     ) {
         let at = op.ret.unwrap_or(i64::MAX);
         let mut report = |name, text| found.push(Anomaly { name, op: op.id.clone(), at, text });
-        match self.first_observations.get(&offset) {
-            Some(known) if known.value != value => {
-                let first = known.value;
-                let by = known.op_id;
-                let text = format!("{name}@{offset} is {value}; operation {by} observed {first}");
-                report("inconsistent-offsets", text);
-            }
-            Some(_) => {}
-            None => {
-                self.first_observations
-                    .insert(offset, OffsetObservation { value, completed_at: at, op_id: &op.id });
-            }
+        let observation = OffsetObservation { value, completed_at: at, op_id: &op.id };
+        let known = self.first_observations.entry(offset).or_insert(observation);
+        if known.value != value {
+            let first = known.value;
+            let by = known.op_id;
+            let text = format!("{name}@{offset} is {value}; operation {by} observed {first}");
+            report("inconsistent-offsets", text);
         }
-        match self.first_offset_by_value.get(value) {
-            Some(known) if *known != offset => {
-                let text = format!("{value} appears at both {name}@{known} and {name}@{offset}");
-                report("duplicate", text);
-            }
-            Some(_) => {}
-            None => {
-                self.first_offset_by_value.insert(value, offset);
-            }
+        let known = *self.first_offset_by_value.entry(value).or_insert(offset);
+        if known != offset {
+            let text = format!("{value} appears at both {name}@{known} and {name}@{offset}");
+            report("duplicate", text);
         }
     }
 
