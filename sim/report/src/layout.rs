@@ -47,6 +47,7 @@ impl SectionPart {
 }
 
 /// A report that can be rendered as terminal text or as HTML.
+#[derive(Default)]
 pub struct ReportDocument {
     title: String,
     /// A short verdict, shown beside the title.
@@ -58,12 +59,7 @@ pub struct ReportDocument {
 impl ReportDocument {
     /// Creates an empty report with a title.
     pub fn new(title: &str) -> ReportDocument {
-        ReportDocument {
-            title: title.to_string(),
-            verdict: None,
-            intro_lines: Vec::new(),
-            sections: Vec::new(),
-        }
+        ReportDocument { title: title.to_string(), ..ReportDocument::default() }
     }
 
     /// Appends an introductory line below the title.

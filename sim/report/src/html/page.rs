@@ -30,7 +30,7 @@ pub fn script_safe_json(value: &impl Serialize) -> String {
 }
 
 /// A builder for an HTML report.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct HtmlPage {
     title: String,
     verdict_badge: Html,
@@ -45,15 +45,7 @@ pub struct HtmlPage {
 impl HtmlPage {
     /// Creates an empty page with a title.
     pub fn new(title: &str) -> HtmlPage {
-        HtmlPage {
-            title: title.to_string(),
-            verdict_badge: Html::default(),
-            intro: Vec::new(),
-            body: Vec::new(),
-            embedded_data: Vec::new(),
-            styles: Vec::new(),
-            scripts: Vec::new(),
-        }
+        HtmlPage { title: title.to_string(), ..HtmlPage::default() }
     }
 
     /// Sets the verdict that is shown beside the title.

@@ -29,6 +29,7 @@ const LOG_BYTES_MAX: usize = 20_000_000;
 /// Space reserved for the string table and the lists of gaps.
 const RESERVED_JSON_BYTES: usize = 30_000;
 
+#[derive(Default)]
 struct RecordedMessage {
     id: u64,
     receiver_host: usize,
@@ -138,16 +139,12 @@ impl Observer for RunRecording {
             ObservedActivity::Event { by, event } => self.record_event(at_ns, by, event),
             ObservedActivity::Violated => self.retain_around(at_ns, RetentionPriority::High),
             ObservedActivity::Sent { by, frame, to, class, bytes } => {
-                let (arrived_ns, read_ns, lost, trouble) = Default::default();
                 let sent = RecordedMessage {
                     id: frame,
                     receiver_host: to,
                     class,
                     size_bytes: bytes,
-                    arrived_ns,
-                    read_ns,
-                    loss_reason: lost,
-                    disruption: trouble,
+                    ..RecordedMessage::default()
                 };
                 let sequence = self.minor_event_rows.push(
                     at_ns,
