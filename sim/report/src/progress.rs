@@ -69,11 +69,6 @@ impl ProgressLine {
         }
     }
 
-    /// Creates a progress line for `total` runs of a study.
-    pub fn for_study_runs(name: &str, total: u64) -> ProgressLine {
-        ProgressLine { item_noun: "runs", ..ProgressLine::new(name, total) }
-    }
-
     /// Creates a progress line for a few slow items. A terminal shows every update; other outputs
     /// get one every 30 s at most.
     pub fn for_slow_items(name: &str, total: u64, noun: &'static str) -> ProgressLine {

@@ -18,7 +18,7 @@ pub(crate) fn run_scenario_batch(
     interrupt: &InterruptHandler,
 ) -> Result<Option<Vec<ScenarioRuns>>, Error> {
     let total = orders.iter().map(|order| order.seeds.end - order.seeds.start).sum();
-    let mut progress = ProgressLine::for_study_runs(name, total);
+    let mut progress = ProgressLine::new(name, total).with_item_noun("runs");
     let counters = BatchProgress::default();
     // A single run can take minutes, so the progress line is updated on a timer.
     let runs = run_with_progress_updates(

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use host::unit::{Ratio, Size, parse_duration};
+use host::unit::{Ratio, Size, parse_duration, parse_ratio};
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::seeds::{Shard, parse_shard};
 use kernel::sweep::{
     InconclusiveTolerance, ResultsDirectory, ResumeMode, SeedIsolation, SweepConfig,
 };
 
-use super::values::{parse_fraction_of_seeds, parse_memory_limit};
+use super::values::parse_memory_limit;
 
 /// Flags for sharding, worker processes, resource limits and result storage.
 #[derive(Clone, Debug, Args)]
@@ -63,11 +63,11 @@ impl SweepRunnerArgs {
 pub struct InconclusiveLimitArgs {
     /// The fraction of seeds (`1%` or `0.01`) that may have the verdict `unknown` without failing
     /// the sweep.
-    #[arg(long, value_name = "FRACTION", value_parser = parse_fraction_of_seeds, default_value = "1%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_ratio, default_value = "1%")]
     pub unknown_max: Ratio,
     /// The fraction of seeds that may be `vacuous` (test nothing) without failing the sweep,
     /// rounded up to a whole seed.
-    #[arg(long, value_name = "FRACTION", value_parser = parse_fraction_of_seeds, default_value = "10%")]
+    #[arg(long, value_name = "FRACTION", value_parser = parse_ratio, default_value = "10%")]
     pub vacuous_max: Ratio,
 }
 

@@ -3,7 +3,7 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use host::settings::Setting;
-use host::unit::{Ratio, Size};
+use host::unit::Size;
 pub use kernel::changes::parse_setting as setting;
 use kernel::crash::CrashModel;
 pub use kernel::seeds::{parse_seed, parse_seed_range};
@@ -16,11 +16,6 @@ pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
         }
         size => Ok(size),
     }
-}
-
-/// Parses a fraction of the seeds, such as `10%` or `0.1`.
-pub fn parse_fraction_of_seeds(text: &str) -> Result<Ratio, String> {
-    host::unit::parse_ratio(text)
 }
 
 /// Parses `NAME=VALUE`.

@@ -25,7 +25,7 @@ pub fn progress_callback(runner: &ValidatedStudy<'_>) -> impl FnMut(StudyProgres
     let mut line = None;
     move |counts| {
         let start = || ProgressGuard {
-            progress: ProgressLine::for_study_runs(&name, counts.total_count),
+            progress: ProgressLine::new(&name, counts.total_count).with_item_noun("runs"),
             started: Instant::now(),
         };
         let line = line.get_or_insert_with(start);
