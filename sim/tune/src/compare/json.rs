@@ -26,11 +26,8 @@ struct TableJson {
 #[derive(Serialize)]
 struct MetricJson {
     unit: &'static str,
-    real: Vec<f64>,
-    simulated: Vec<f64>,
-    spread: f64,
-    off: f64,
-    aim: f64,
+    #[serde(flatten)]
+    comparison: MetricComparison,
     within: bool,
 }
 
@@ -74,13 +71,5 @@ fn table_json(runs: &RealAndSimulatedRuns) -> TableJson {
 }
 
 fn metric_json(unit: &'static str, row: MetricComparison) -> MetricJson {
-    let within = row.is_within_tolerance();
-    let MetricComparison {
-        real,
-        simulated,
-        real_mean_abs_difference: spread,
-        median_difference: off,
-        tolerance: aim,
-    } = row;
-    MetricJson { unit, real, simulated, spread, off, aim, within }
+    MetricJson { unit, within: row.is_within_tolerance(), comparison: row }
 }

@@ -4,6 +4,7 @@
 
 use kernel::outcome::exit;
 use kernel::study::column::format_significant;
+use serde::Serialize;
 
 use super::config::CompareConfig;
 use super::network::NetworkMode;
@@ -66,14 +67,18 @@ pub struct RealAndSimulatedRuns {
 }
 
 /// One metric's sorted values in the real and the simulated runs, and how they compare.
+#[derive(Serialize)]
 pub struct MetricComparison {
     pub real: Vec<f64>,
     pub simulated: Vec<f64>,
     /// The mean difference between two real runs.
+    #[serde(rename = "spread")]
     pub real_mean_abs_difference: f64,
     /// The simulated median minus the real median.
+    #[serde(rename = "off")]
     pub median_difference: f64,
     /// The largest acceptable absolute `median_difference`.
+    #[serde(rename = "aim")]
     pub tolerance: f64,
 }
 
