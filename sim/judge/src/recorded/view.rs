@@ -144,6 +144,13 @@ pub(crate) struct Finding {
     pub message_lines: Vec<String>,
 }
 
+impl Finding {
+    /// Names the other operations that are involved, by index.
+    pub(crate) fn involving(self, ops: impl IntoIterator<Item = usize>) -> Finding {
+        Finding { related_ops: ops.into_iter().collect(), ..self }
+    }
+}
+
 /// The status of an acknowledged write according to the final reads. With several keys or reads,
 /// the greatest variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

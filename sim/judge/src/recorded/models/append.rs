@@ -89,11 +89,9 @@ pub(super) fn check_list_append(
 
 impl<'a> ListAppendChecker<'a, '_> {
     fn make_finding(&self, name: &'static str, key: &Datum, by: &[usize], text: &str) -> Finding {
-        let related_ops = by.iter().map(|by| self.views[*by].op_index).collect();
-        Finding {
-            related_ops,
-            ..self.views[by[0]].make_finding(name, format!("key {}: {text}", abbreviated_edn(key)))
-        }
+        let text = format!("key {}: {text}", abbreviated_edn(key));
+        let related_ops = by.iter().map(|by| self.views[*by].op_index);
+        self.views[by[0]].make_finding(name, text).involving(related_ops)
     }
 
     fn add_finding(&mut self, name: &'static str, key: &Datum, by: &[usize], text: &str) {

@@ -108,10 +108,9 @@ impl<'a> QueueHistory<'a> {
                         "{} was dequeued more often than it was enqueued",
                         abbreviated_edn(value)
                     );
-                    Finding {
-                        related_ops: vec![dequeues[i - 1].op_index],
-                        ..dequeues[i].make_finding("duplicate", text)
-                    }
+                    dequeues[i]
+                        .make_finding("duplicate", text)
+                        .involving([dequeues[i - 1].op_index])
                 }
             })
         };
@@ -185,10 +184,9 @@ impl<'a> QueueHistory<'a> {
                 abbreviated_edn(value),
                 abbreviated_edn(by.input)
             );
-            found.push(Finding {
-                related_ops: vec![by.op_index, own.op_index],
-                ..dequeues[0].make_finding("reordered", text)
-            });
+            found.push(
+                dequeues[0].make_finding("reordered", text).involving([by.op_index, own.op_index]),
+            );
         }
         found
     }

@@ -16,7 +16,7 @@ use crate::history::Status;
 use crate::recorded::cycle::{DependencyEdge, DependencyKind};
 use crate::recorded::edn::abbreviated_edn;
 use crate::recorded::options::Consistency;
-use crate::recorded::view::{ConsistencyOutcome, Finding, OpView, ResolvedHistory};
+use crate::recorded::view::{ConsistencyOutcome, OpView, ResolvedHistory};
 
 const UNWRITTEN_VALUES_NOTE: &str =
     "values that were read but that no transaction wrote (not treated as anomalies)";
@@ -55,10 +55,7 @@ pub(super) fn check_rw_register(
                 let text = format!(
                     "key {key}: the transaction read {value}, which contradicts its own operations"
                 );
-                outcome.add_finding(Finding {
-                    related_ops: vec![view.op_index],
-                    ..view.make_finding("internal", text)
-                });
+                outcome.add_finding(view.make_finding("internal", text).involving([view.op_index]));
             }
         }
     }
@@ -145,10 +142,9 @@ fn add_dependency_edges<'a>(
                 abbreviated_edn(name),
                 abbreviated_edn(value)
             );
-            outcome.add_finding(Finding {
-                related_ops: vec![views[by].op_index],
-                ..views[reader].make_finding(anomaly, text)
-            });
+            outcome.add_finding(
+                views[reader].make_finding(anomaly, text).involving([views[by].op_index]),
+            );
         };
         let writer = version.writers.iter().find(not_failed).or(version.writers.first());
         let by = match (writer, version.readers.first()) {

@@ -121,10 +121,7 @@ pub(super) fn check_set(
                 "stale read: {} was added before this read but is missing from it",
                 abbreviated_edn(element)
             );
-            outcome.add_finding(Finding {
-                related_ops: vec![*by],
-                ..view.make_finding("stale", text)
-            });
+            outcome.add_finding(view.make_finding("stale", text).involving([*by]));
         } else if let Some((_, by, element)) =
             (i + 1 == reads.len()).then(|| missing.find(gone)).flatten()
         {

@@ -182,10 +182,10 @@ impl<'a> StaleReadsChecker<'a, '_> {
             if let Some((item, (known, other))) = conflict {
                 let [item, known] = [*item, *known].map(abbreviated_edn);
                 let found = format!("{item} where op {} found {known}", other.op.display_id());
-                return self.outcome.add_finding(Finding {
-                    related_ops: vec![other.op_index],
-                    ..make_finding(view, "incompatible-order", key, &found)
-                });
+                return self.outcome.add_finding(
+                    make_finding(view, "incompatible-order", key, &found)
+                        .involving([other.op_index]),
+                );
             }
             let known = order.len();
             order.extend(items.into_iter().skip(known).map(|item| (item, view)));
@@ -221,10 +221,7 @@ fn find_gap(
             if seen.get(earlier).is_none_or(|seen| *seen < *count) {
                 let [item, earlier] = [item, earlier].map(abbreviated_edn);
                 let found = format!("{item} without {earlier} before it, which was appended first");
-                return Some(Finding {
-                    related_ops: vec![append.op_index],
-                    ..make_finding(reader, "gap", key, &found)
-                });
+                return Some(make_finding(reader, "gap", key, &found).involving([append.op_index]));
             }
         }
         *seen.entry(item).or_default() += 1;

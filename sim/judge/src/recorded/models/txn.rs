@@ -109,8 +109,7 @@ pub(super) fn find_lost_update(
     let other = first.op.display_id();
     let text =
         format!("key {key}: this transaction and op {other} both read {value} and both updated it");
-    let finding =
-        Finding { related_ops: vec![first.op_index], ..second.make_finding("lost-update", text) };
+    let finding = second.make_finding("lost-update", text).involving([first.op_index]);
     (level != Consistency::ReadCommitted).then_some(finding)
 }
 
@@ -203,10 +202,8 @@ pub(super) fn report_cycles<'a>(
         let members = || cycle.iter().filter_map(|edge| views.get(edge.from));
         let Some(last) = members().max_by_key(|view| view.return_position) else { continue };
         let head = format!("a cycle of {} transactions, each before the next", cycle.len());
-        let mut finding = Finding {
-            related_ops: members().map(|view| view.op_index).collect(),
-            ..last.make_finding(anomaly, head)
-        };
+        let mut finding =
+            last.make_finding(anomaly, head).involving(members().map(|view| view.op_index));
         finding.message_lines.extend(cycle.iter().take(MAX_REPORTED_EDGES).map(describe_edge));
         finding.message_lines.extend(
             (cycle.len() > MAX_REPORTED_EDGES)
