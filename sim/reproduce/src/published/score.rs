@@ -140,6 +140,9 @@ fn score_row(
         }
         Ok(measured)
     };
+    let missing = |present, total| {
+        (SimulatedValue::MissingInSomeSeeds(present, total), ClaimAgreement::Nothing)
+    };
     match &row.simulated {
         SimulatedQuantity::Setting(key) => {
             let value = scenario.effective.iter().find(|e| e.key == *key).map(|e| e.value.clone());
@@ -147,10 +150,7 @@ fn score_row(
         }
         SimulatedQuantity::Measure(name, printed) => {
             match measured(&scenario.name, name, printed.figure_for_formatting())? {
-                MetricValues::Partial(present, total) => Ok((
-                    SimulatedValue::MissingInSomeSeeds(present, total),
-                    ClaimAgreement::Nothing,
-                )),
+                MetricValues::Partial(present, total) => Ok(missing(present, total)),
                 MetricValues::Complete(spread, unit) => {
                     let scale = if row.sized { scenario.head.scale as f64 } else { 1.0 };
                     let spread = spread.times(scale);
@@ -167,12 +167,7 @@ fn score_row(
             for (other, name) in source {
                 let other = other.as_deref().unwrap_or(&scenario.name);
                 match measured(other, name, printed.figure_for_formatting())? {
-                    MetricValues::Partial(present, total) => {
-                        return Ok((
-                            SimulatedValue::MissingInSomeSeeds(present, total),
-                            ClaimAgreement::Nothing,
-                        ));
-                    }
+                    MetricValues::Partial(present, total) => return Ok(missing(present, total)),
                     MetricValues::Complete(spread, unit) => {
                         spreads.push(spread);
                         order_unit = unit;
