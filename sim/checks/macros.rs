@@ -73,6 +73,21 @@ macro_rules! violation_code {
     };
 }
 
+/// Implements `Check::standing` and `Check::is_back` for a check that holds unless its
+/// `steady_state` has a violation.
+macro_rules! holds_in_steady_state {
+    () => {
+        fn standing(&self, _: &seed::check::CheckView<'_>) -> seed::check::LivenessStatus {
+            self.steady_state.status()
+        }
+
+        /// The check is about the finished load phase, so it never marks the cluster as unrecovered.
+        fn is_back(&self, _: &seed::check::CheckView<'_>) -> Option<bool> {
+            Some(true)
+        }
+    };
+}
+
 /// Creates a `BrokenRule` from its code and the arguments of `format!`.
 macro_rules! broken_rule {
     ($code:literal, $($text:tt)+) => {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use broker::PartitionId;
 use broker::event::{BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent};
 use seed::Time;
-use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
@@ -152,6 +152,7 @@ impl Check for ConsumersKeepUp {
     hears!(KernelEvent, BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent);
     compares!(|check| check.checked_count);
     violation_code!(steady_state or "lagging");
+    holds_in_steady_state!();
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;
@@ -186,15 +187,6 @@ impl Check for ConsumersKeepUp {
             self.on_processed(observed.at, subscriber.clone(), place, offset + *count as i64);
         }
         Ok(())
-    }
-
-    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
-        self.steady_state.status()
-    }
-
-    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
-    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
-        Some(true)
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

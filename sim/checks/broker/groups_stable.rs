@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::PartitionId;
 use broker::event::{ConsumerEvent, GroupEvent};
-use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
@@ -205,6 +205,7 @@ impl Check for GroupsStable {
     hears!(KernelEvent, ConsumerEvent, GroupEvent);
     compares!(|check| check.checked_periods.len() as u64);
     violation_code!(steady_state or "");
+    holds_in_steady_state!();
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;
@@ -222,15 +223,6 @@ impl Check for GroupsStable {
         }
         self.record(observed);
         Ok(())
-    }
-
-    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
-        self.steady_state.status()
-    }
-
-    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
-    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
-        Some(true)
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use broker::client::probe::ProbeEvent;
-use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
@@ -37,6 +37,7 @@ impl Check for ResponsesConform {
     hears!(ProbeEvent);
     compares!(|check| check.checked_scripts);
     violation_code!(steady_state or "");
+    holds_in_steady_state!();
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)
@@ -65,15 +66,6 @@ impl Check for ResponsesConform {
             _ => {}
         }
         Ok(())
-    }
-
-    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
-        self.steady_state.status()
-    }
-
-    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
-    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
-        Some(true)
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seed::Time;
-use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
 use seed::internal::ServiceEvent;
@@ -100,6 +100,7 @@ impl Check for RequestsSucceed {
     hears!(KernelEvent, ClientEvent, ServiceEvent);
     compares!(|check| check.checked_count);
     violation_code!(steady_state or "");
+    holds_in_steady_state!();
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.steady_state.configure(settings)?;
@@ -142,15 +143,6 @@ impl Check for RequestsSucceed {
             _ => {}
         }
         Ok(())
-    }
-
-    fn standing(&self, _: &CheckView<'_>) -> LivenessStatus {
-        self.steady_state.status()
-    }
-
-    /// This check is about the finished load phase, so it never marks the cluster as unrecovered.
-    fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
-        Some(true)
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
