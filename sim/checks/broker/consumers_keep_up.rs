@@ -33,13 +33,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
      within the time in parentheses, unless a member starts, stops or stalls meanwhile, or it is \
      still gaining on an older backlog",
     |argument| {
-        Ok(Box::new(ConsumersKeepUp {
-            limit: DelayLimit::parse(NAME, argument)?,
-            steady_state: SteadyState::default(),
-            consumers: ConsumerTracker::default(),
-            backlogs: BTreeMap::new(),
-            checked_count: 0,
-        }))
+        let limit = DelayLimit::parse(NAME, argument)?;
+        Ok(Box::new(ConsumersKeepUp { limit, ..Default::default() }))
     },
 );
 
@@ -78,6 +73,7 @@ impl Backlog {
     }
 }
 
+#[derive(Default)]
 struct ConsumersKeepUp {
     limit: DelayLimit,
     steady_state: SteadyState,

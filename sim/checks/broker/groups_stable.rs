@@ -33,16 +33,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
      or stalled for the time in parentheses, every partition has an owner, commits succeed and \
      there is no rebalance; only a member that stalled may be removed",
     |argument| {
-        Ok(Box::new(GroupsStable {
-            limit: DelayLimit::parse(NAME, argument)?,
-            steady_state: SteadyState::default(),
-            consumers: ConsumerTracker::default(),
-            assignments: BTreeMap::new(),
-            last_failures: BTreeMap::new(),
-            stalled_hosts: BTreeSet::new(),
-            checked_periods: BTreeSet::new(),
-            passed_probes: 0,
-        }))
+        let limit = DelayLimit::parse(NAME, argument)?;
+        Ok(Box::new(GroupsStable { limit, ..Default::default() }))
     },
 );
 
@@ -51,6 +43,7 @@ struct Assignment {
     partitions: Vec<PartitionId>,
 }
 
+#[derive(Default)]
 struct GroupsStable {
     limit: DelayLimit,
     steady_state: SteadyState,

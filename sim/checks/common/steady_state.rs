@@ -117,7 +117,7 @@ pub(crate) fn is_any_node_damaged_and_down(view: &CheckView<'_>) -> bool {
 }
 
 /// The longest delay that a check accepts in the steady state.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct DelayLimit(std::time::Duration);
 
 impl DelayLimit {

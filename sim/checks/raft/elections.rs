@@ -294,6 +294,12 @@ pub(crate) struct ElectionGracePeriod {
     last_disturbance_at: Time,
 }
 
+impl Default for ElectionGracePeriod {
+    fn default() -> ElectionGracePeriod {
+        ElectionGracePeriod::new(ElectionGracePeriod::DEFAULT_DURATION)
+    }
+}
+
 impl ElectionGracePeriod {
     /// The default duration: 1 s, which is a few election timeouts.
     pub(crate) const DEFAULT_DURATION: Time = 1_000_000_000;
@@ -343,6 +349,7 @@ fn can_cause_election(observed: &ObservedEvent<'_>) -> bool {
     )
 }
 
+#[derive(Default)]
 struct ElectionMetrics {
     leadership: LeadershipTracker,
     terms_started: u64,
@@ -357,23 +364,6 @@ struct ElectionMetrics {
     boots_by_heal: usize,
     /// Whether the end of the load shortened or prevented a time without a leader.
     is_cut_off_by_heal: bool,
-}
-
-impl Default for ElectionMetrics {
-    fn default() -> ElectionMetrics {
-        ElectionMetrics {
-            leadership: LeadershipTracker::default(),
-            terms_started: 0,
-            terms_after_first_leader: 0,
-            needless_elections: 0,
-            leader_changes: 0,
-            leaderless_gaps: AbsenceTracker::default(),
-            grace_period: ElectionGracePeriod::new(ElectionGracePeriod::DEFAULT_DURATION),
-            lost_leader_to_failure: false,
-            boots_by_heal: 0,
-            is_cut_off_by_heal: false,
-        }
-    }
 }
 
 impl ElectionMetrics {

@@ -42,16 +42,10 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
                 .into(),
         );
     }
-    Ok(Box::new(GoodputRecovery {
-        required_ratio,
-        baseline_acks: 0,
-        first_fault_at: None,
-        ack_times_after_heal: Vec::new(),
-        last_failure_at: None,
-        open_request_count: 0,
-    }))
+    Ok(Box::new(GoodputRecovery { required_ratio, ..Default::default() }))
 }
 
+#[derive(Default)]
 struct GoodputRecovery {
     required_ratio: Ratio,
     /// The number of acknowledgements before the first fault.
@@ -236,14 +230,7 @@ mod tests {
     /// seconds.
     fn fixture_with_ack_rates(baseline: u64, recovered: u64) -> (GoodputRecovery, PhaseTimes) {
         let required_ratio = Ratio(900_000);
-        let mut check = GoodputRecovery {
-            required_ratio,
-            baseline_acks: 0,
-            first_fault_at: None,
-            ack_times_after_heal: Vec::new(),
-            last_failure_at: None,
-            open_request_count: 0,
-        };
+        let mut check = GoodputRecovery { required_ratio, ..Default::default() };
         let ok =
             ClientEvent::Returned { client: 0, op: 0, end: OpOutcome::Ok, version: 1, value: 0 };
         let late = ClientEvent::Returned {

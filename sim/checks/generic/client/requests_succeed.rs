@@ -30,13 +30,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, every client operation succeeds within the time in parentheses; the \
      steady state is the second half of `recovery`, unless `check.steady_from` is set",
     |argument| {
-        Ok(Box::new(RequestsSucceed {
-            limit: DelayLimit::parse(NAME, argument)?,
-            steady_state: SteadyState::default(),
-            pending_ops: BTreeMap::new(),
-            checked_count: 0,
-            printing_clients: BTreeSet::new(),
-        }))
+        let limit = DelayLimit::parse(NAME, argument)?;
+        Ok(Box::new(RequestsSucceed { limit, ..Default::default() }))
     },
 );
 
@@ -47,6 +42,7 @@ struct PendingOp {
     is_conditional: bool,
 }
 
+#[derive(Default)]
 struct RequestsSucceed {
     limit: DelayLimit,
     steady_state: SteadyState,
