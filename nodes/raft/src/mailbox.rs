@@ -5,13 +5,22 @@
 //! their callers.
 
 use host::Mutex;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 struct MailboxState<T> {
     queue: Vec<T>,
     waker: Option<Waker>,
     closed: bool,
+}
+
+/// Wakes the reader after the lock is released, because the reader takes the lock when it runs.
+fn unlock_and_wake<T>(mut state: MutexGuard<'_, MailboxState<T>>) {
+    let waker = state.waker.take();
+    drop(state);
+    if let Some(waker) = waker {
+        waker.wake();
+    }
 }
 
 /// A handle to the queue. Clones refer to the same queue.
@@ -39,11 +48,7 @@ impl<T> Mailbox<T> {
             return Err(item);
         }
         inner.queue.push(item);
-        let waker = inner.waker.take();
-        drop(inner);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        unlock_and_wake(inner);
         Ok(())
     }
 
@@ -59,10 +64,8 @@ impl<T> Mailbox<T> {
             return;
         }
         inner.queue.append(items);
-        let waker = if urgent() { inner.waker.take() } else { None };
-        drop(inner);
-        if let Some(waker) = waker {
-            waker.wake();
+        if urgent() {
+            unlock_and_wake(inner);
         }
     }
 
@@ -79,11 +82,7 @@ impl<T> Mailbox<T> {
             return false;
         }
         inner.queue.append(items);
-        let waker = inner.waker.take();
-        drop(inner);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        unlock_and_wake(inner);
         true
     }
 
@@ -125,11 +124,7 @@ impl<T> Mailbox<T> {
     pub(crate) fn close(&self) {
         let mut inner = self.0.lock();
         inner.closed = true;
-        let waker = inner.waker.take();
-        drop(inner);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        unlock_and_wake(inner);
     }
 
     /// Closes the mailbox and drops the queued items.
