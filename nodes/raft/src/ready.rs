@@ -45,15 +45,7 @@ impl Driver {
             }
             let completes = WalCompletion::RaftReady { number, messages, ack, installed_snapshot };
             if wrote || self.groups[group_slot].pending_wal_batches > 0 {
-                self.groups[group_slot].pending_wal_batches += 1;
-                let seq = self.wal_layout.last_batch_seq();
-                let queued_at = self.now;
-                self.pending_writes.push_back(PendingWalWrite {
-                    seq,
-                    queued_at,
-                    group_slot,
-                    on_completion: completes,
-                });
+                self.complete_when_durable(group_slot, completes);
             } else {
                 self.run_write_completion(group_slot, completes);
             }
@@ -427,16 +419,15 @@ impl Driver {
         if self.injected_bugs.snapshot_record_not_awaited {
             return self.on_snapshot_record_durable(group_slot, snapshot);
         }
-        let seq = self.wal_layout.last_batch_seq();
+        self.complete_when_durable(group_slot, WalCompletion::SnapshotRecord(snapshot));
+    }
+
+    /// Queues `on_completion` until the latest batch of the WAL is durable.
+    fn complete_when_durable(&mut self, group_slot: usize, on_completion: WalCompletion) {
         self.groups[group_slot].pending_wal_batches += 1;
-        let completes = WalCompletion::SnapshotRecord(snapshot);
-        let queued_at = self.now;
-        self.pending_writes.push_back(PendingWalWrite {
-            seq,
-            queued_at,
-            group_slot,
-            on_completion: completes,
-        });
+        let seq = self.wal_layout.last_batch_seq();
+        let write = PendingWalWrite { seq, queued_at: self.now, group_slot, on_completion };
+        self.pending_writes.push_back(write);
     }
 
     fn on_snapshot_record_durable(&mut self, group_index: usize, snapshot: CompletedSnapshot) {
