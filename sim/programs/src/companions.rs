@@ -2,9 +2,10 @@
 
 use std::io;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use host::Mutex;
 use host::program::ReadinessEvent;
 
 use crate::Program;
@@ -108,8 +109,7 @@ impl CommandProbe {
         let last_line = Arc::new(Mutex::new(String::new()));
         let shared = last_line.clone();
         let listener = Arc::new(move |line: OutputLine<'_>| {
-            *shared.lock().unwrap_or_else(PoisonError::into_inner) =
-                format!(": {:.300}", line.text);
+            *shared.lock() = format!(": {:.300}", line.text);
             true
         });
         let process = spawn::start_process(machine, &self.program, Some(listener))
@@ -119,11 +119,7 @@ impl CommandProbe {
         exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
         match status {
             Some(WaitStatus::Exited(0)) => Ok(()),
-            Some(status) => Err(format!(
-                "exited with {}{}",
-                status.shell_code(),
-                last_line.lock().unwrap_or_else(PoisonError::into_inner)
-            )),
+            Some(status) => Err(format!("exited with {}{}", status.shell_code(), last_line.lock())),
             None => Err(format!(
                 "timed out after {} (`ready_timeout`)",
                 host::unit::show_duration(self.timeout)

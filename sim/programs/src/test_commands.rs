@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use filesystem::Tree;
+use host::Mutex;
 
 use crate::abi::{Pid, Signal, WaitStatus};
 use crate::launch::Container;
@@ -90,7 +91,7 @@ struct KilledUnlessEnded(TestCommand);
 
 impl Drop for KilledUnlessEnded {
     fn drop(&mut self) {
-        self.0.state().end.get_or_insert(CommandEnd::Killed);
+        self.0.state.lock().end.get_or_insert(CommandEnd::Killed);
     }
 }
 
@@ -107,7 +108,7 @@ impl TestCommand {
         machine.tasks.clone().spawn_detached(async move {
             let KilledUnlessEnded(command) = &guard;
             let end = command.run(&machine, &program).await;
-            command.state().end = Some(end);
+            command.state.lock().end = Some(end);
         });
         Some(command)
     }
@@ -116,7 +117,7 @@ impl TestCommand {
         let command = self.clone();
         let listener = Arc::new(move |line: OutputLine<'_>| {
             if !line.text.is_empty() {
-                command.state().last_line = line.text.chars().take(QUOTED_CHARS_MAX).collect();
+                command.state.lock().last_line = line.text.chars().take(QUOTED_CHARS_MAX).collect();
             }
             false
         });
@@ -124,27 +125,23 @@ impl TestCommand {
             Ok(process) => process,
             Err(error) => return CommandEnd::CannotRun(error.to_string()),
         };
-        self.state().pid = Some(process.pid);
+        self.state.lock().pid = Some(process.pid);
         process.exited().await;
         match process.exit_status.get() {
             Some(WaitStatus::Exited(0)) => CommandEnd::Exited(0),
-            Some(status) if !machine.is_stopping.get() && !self.state().is_cancelled => {
+            Some(status) if !machine.is_stopping.get() && !self.state.lock().is_cancelled => {
                 CommandEnd::Exited(status.shell_code())
             }
             _ => CommandEnd::Killed,
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, CommandState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn end(&self) -> Option<CommandEnd> {
-        self.state().end.clone()
+        self.state.lock().end.clone()
     }
 
     pub fn last_line(&self) -> String {
-        self.state().last_line.clone()
+        self.state.lock().last_line.clone()
     }
 
     /// Kills the command and the other processes of its session.
@@ -152,8 +149,8 @@ impl TestCommand {
         let Some(machine) = machine_of(&self.host).filter(|_| self.end().is_none()) else { return };
         let command = self.clone();
         machine.tasks.clone().spawn_detached(async move {
-            let session = command.state().pid;
-            command.state().is_cancelled = true;
+            let session = command.state.lock().pid;
+            command.state.lock().is_cancelled = true;
             for process in
                 machine.live_processes().iter().filter(|it| Some(it.session.get()) == session)
             {

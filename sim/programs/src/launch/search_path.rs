@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+
+use host::Mutex;
 
 pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 pub const USER_COMMANDS: &str = "/wavetank/bin";
@@ -86,7 +87,7 @@ fn resolve_shim(path: &Path, directory: &Path) -> Option<PathBuf> {
         let answer = String::from_utf8(which.output().ok()?.stdout).ok()?;
         Some(PathBuf::from(answer.trim_end())).filter(|program| program.is_file())
     };
-    let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut answers = ANSWERS.lock();
     answers.entry((path.into(), directory.into())).or_insert_with(ask).clone()
 }
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-use host::Host;
+use host::{Host, Mutex};
 
 use super::hosts::format_endpoint;
 
@@ -60,19 +60,15 @@ pub struct ServerWait {
 pub struct ServerContacts(Arc<Mutex<Contacts>>);
 
 impl ServerContacts {
-    fn lock(&self) -> MutexGuard<'_, Contacts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the command has not tried to resolve or reach any other host.
     pub fn is_empty(&self) -> bool {
-        let contacts = self.lock();
+        let contacts = self.0.lock();
         contacts.last_responses.is_empty() && !contacts.has_queried_dns
     }
 
     /// Describes a server that did not serve the command's last request to it, if there is one.
     pub fn unanswered(&self) -> Option<String> {
-        let contacts = self.lock();
+        let contacts = self.0.lock();
         contacts.last_responses.iter().find_map(|(server, response)| {
             let earlier = contacts.last_error.as_ref().filter(|(sender, _)| sender == server);
             let earlier = earlier.map_or(String::new(), |(_, status)| {
@@ -90,24 +86,24 @@ impl ServerContacts {
 
     /// Describes the last reply in which a server reported its own failure, if there was one.
     pub fn server_error(&self) -> Option<String> {
-        let (server, status) = self.lock().last_error.clone()?;
+        let (server, status) = self.0.lock().last_error.clone()?;
         Some(format!("{} replies `{status}`", format_endpoint(server)))
     }
 
     /// Whether a server refused the command's last request to it, as opposed to keeping it waiting.
     pub fn is_any_refusing(&self) -> bool {
         let is_refusal = |it: &Response| !matches!(it, Response::Reply | Response::NoReply);
-        self.lock().last_responses.values().any(is_refusal)
+        self.0.lock().last_responses.values().any(is_refusal)
     }
 
     /// Whether any server answered the command's last request to it.
     pub fn is_any_answering(&self) -> bool {
-        self.lock().last_responses.values().any(|response| *response == Response::Reply)
+        self.0.lock().last_responses.values().any(|response| *response == Response::Reply)
     }
 
     /// The oldest request that has no reply at `now_ns`.
     pub fn current_wait(&self, now_ns: u64) -> Option<ServerWait> {
-        let contacts = self.lock();
+        let contacts = self.0.lock();
         let waits = contacts.connections.values();
         let waits = waits.filter_map(|it| Some((it.waiting_since_ns?, it.server)));
         let (since_ns, server) = waits.min()?;
@@ -116,12 +112,12 @@ impl ServerContacts {
 
     /// The longest wait that has ended since the last call.
     pub fn take_longest_wait(&self) -> Option<ServerWait> {
-        self.lock().longest_wait.take()
+        self.0.lock().longest_wait.take()
     }
 
     /// Records that the client sends a SYN.
     pub(super) fn connect(&self, host: &Host, server: SocketAddr) -> Contact {
-        let mut contacts = self.lock();
+        let mut contacts = self.0.lock();
         let id = contacts.next_connection_id;
         contacts.next_connection_id += 1;
         let waiting_since_ns = host.virtual_time_ns();
@@ -132,15 +128,15 @@ impl ServerContacts {
     }
 
     pub(super) fn on_dns_query(&self) {
-        self.lock().has_queried_dns = true;
+        self.0.lock().has_queried_dns = true;
     }
 
     pub(super) fn on_datagram_sent(&self, server: SocketAddr) {
-        self.lock().last_responses.insert(server, Response::NoReply);
+        self.0.lock().last_responses.insert(server, Response::NoReply);
     }
 
     pub(super) fn on_datagram_received(&self, server: SocketAddr) {
-        self.lock().last_responses.insert(server, Response::Reply);
+        self.0.lock().last_responses.insert(server, Response::Reply);
     }
 }
 
@@ -165,20 +161,20 @@ impl Contact {
     }
 
     pub fn on_established(&self) {
-        let mut contacts = self.contacts.lock();
+        let mut contacts = self.contacts.0.lock();
         self.end_wait(&mut contacts);
         // The kernel accepts connections even for a process that hangs.
         contacts.last_responses.insert(self.server, Response::NoReply);
     }
 
     pub fn on_request(&self) {
-        if let Some(connection) = self.contacts.lock().connections.get_mut(&self.id) {
+        if let Some(connection) = self.contacts.0.lock().connections.get_mut(&self.id) {
             connection.waiting_since_ns = self.host.virtual_time_ns();
         }
     }
 
     pub fn on_reply(&self, data: &[u8]) {
-        let mut contacts = self.contacts.lock();
+        let mut contacts = self.contacts.0.lock();
         let was_waiting = self.end_wait(&mut contacts).is_some();
         let Some(connection) = contacts.connections.get_mut(&self.id) else { return };
         let is_first = !std::mem::replace(&mut connection.has_had_reply, true);
@@ -199,7 +195,7 @@ impl Contact {
 
 impl Drop for Contact {
     fn drop(&mut self) {
-        let mut contacts = self.contacts.lock();
+        let mut contacts = self.contacts.0.lock();
         let has_given_up = self.end_wait(&mut contacts).is_some_and(|ns| ns >= REPLY_WAIT_MIN_NS);
         let connection = contacts.connections.remove(&self.id);
         if has_given_up && connection.is_some_and(|connection| connection.has_had_reply) {

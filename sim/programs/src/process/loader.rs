@@ -12,8 +12,9 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use host::Mutex;
 use object::elf::{FileHeader64, PT_INTERP, ProgramHeader64};
 use object::{LittleEndian as LE, pod};
 
@@ -161,7 +162,7 @@ fn cached_copy(file: &File, interpreter: Option<&Interpreter>) -> io::Result<Arc
         len: metadata.len(),
         interpreter: interpreter.map(|it| it.real_path.clone()),
     };
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = CACHE.lock();
     let copy =
         match cache.iter().position(|(other, _)| *other == key).and_then(|at| cache.remove(at)) {
             Some((_, copy)) => copy,

@@ -5,8 +5,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
+
+use host::Mutex;
 
 use crate::abi::Pid;
 
@@ -32,21 +34,17 @@ struct WakeupList {
 }
 
 impl Wakeups {
-    fn list(&self) -> MutexGuard<'_, WakeupList> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn waker(self: &Arc<Self>, id: FutureId) -> Waker {
         Arc::new(FutureWaker { id, wakeups: self.clone() }).into()
     }
 
     pub fn take(&self) -> Vec<FutureId> {
-        std::mem::take(&mut self.list().woken)
+        std::mem::take(&mut self.0.lock().woken)
     }
 
     /// Makes the next wakeup also wake the host's task.
     pub fn wake_when_needed(&self, task: &Waker) {
-        self.list().idle_task = Some(task.clone());
+        self.0.lock().idle_task = Some(task.clone());
     }
 }
 
@@ -57,7 +55,7 @@ struct FutureWaker {
 
 impl Wake for FutureWaker {
     fn wake(self: Arc<Self>) {
-        let mut list = self.wakeups.list();
+        let mut list = self.wakeups.0.lock();
         list.woken.push(self.id);
         let idle_task = list.idle_task.take();
         drop(list);

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use host::Mutex;
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic};
 use object::{Object, ObjectSection, ObjectSegment, SectionKind};
 
@@ -47,7 +48,7 @@ pub fn scan_file(path: &Path) -> Arc<CodeScan> {
     static CACHE: Mutex<Cache> = Mutex::new(BTreeMap::new());
     let Ok(file) = std::fs::metadata(path) else { return Arc::default() };
     let key = (file.dev(), file.ino(), file.len(), file.ctime(), file.ctime_nsec());
-    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = CACHE.lock();
     let scan = || Arc::new(CodeScan::of(&std::fs::read(path).unwrap_or_default()));
     cache.entry(key).or_insert_with(scan).clone()
 }
