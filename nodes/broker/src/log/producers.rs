@@ -15,6 +15,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Buf;
+
 use super::AppendError;
 use crate::batch::{BatchHeader, RecordBatch};
 use crate::internal::ProducedBatch;
@@ -209,19 +211,19 @@ impl ProducerTable {
     /// Replaces the table with one decoded from the front of `from`, as written by `encode`.
     pub(crate) fn decode_in_place(&mut self, from: &mut &[u8]) -> Option<()> {
         (self.by_id, self.by_last_offset) = (BTreeMap::new(), BTreeMap::new());
-        let count = u32::from_be_bytes(take_array(from)?);
+        let count = from.try_get_u32().ok()?;
         for _ in 0..count {
-            let id = i64::from_be_bytes(take_array(from)?);
-            let epoch = i16::from_be_bytes(take_array(from)?);
-            let [batches] = take_array(from)?;
+            let id = from.try_get_i64().ok()?;
+            let epoch = from.try_get_i16().ok()?;
+            let batches = from.try_get_u8().ok()?;
             if batches == 0 {
                 return None;
             }
             for _ in 0..batches {
-                let base_sequence = i32::from_be_bytes(take_array(from)?);
-                let record_count = i32::from_be_bytes(take_array(from)?);
-                let first_offset = i64::from_be_bytes(take_array(from)?);
-                let last_offset = i64::from_be_bytes(take_array(from)?);
+                let base_sequence = from.try_get_i32().ok()?;
+                let record_count = from.try_get_i32().ok()?;
+                let first_offset = from.try_get_i64().ok()?;
+                let last_offset = from.try_get_i64().ok()?;
                 self.push_batch_metadata(
                     id,
                     epoch,
@@ -236,13 +238,6 @@ impl ProducerTable {
         }
         Some(())
     }
-}
-
-/// Removes and returns the first `N` bytes of `from`.
-pub(super) fn take_array<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
-    let (taken, rest) = from.split_first_chunk::<N>()?;
-    *from = rest;
-    Some(*taken)
 }
 
 #[cfg(test)]

@@ -5,8 +5,10 @@
 //! Recovery therefore scans only the last segment. A missing or mismatched index is rebuilt from
 //! the segment.
 
+use bytes::Buf;
+
 use super::epochs::LeaderEpochCache;
-use super::producers::{ProducerTable, take_array};
+use super::producers::ProducerTable;
 use crate::batch::RecordBatch;
 use crate::place::PartitionId;
 
@@ -161,38 +163,29 @@ impl Segment {
         producers: &mut ProducerTable,
     ) -> Option<Segment> {
         let mut from = bytes;
-        let crc = u32::from_be_bytes(take_array(&mut from)?);
+        let crc = from.try_get_u32().ok()?;
         if crc32c::crc32c(from) != crc {
             return None;
         }
-        let salt = u32::from_be_bytes(take_array(&mut from)?);
-        let mut number = || Some(u64::from_be_bytes(take_array(&mut from)?));
-        let base_offset = number()? as i64;
-        let end_offset = number()? as i64;
-        let file_len = number()?;
-        let max_timestamp = number()? as i64;
         let mut segment = Segment {
-            base_offset,
-            end_offset,
-            file_len,
-            max_timestamp,
-            salt,
+            salt: from.try_get_u32().ok()?,
+            base_offset: from.try_get_i64().ok()?,
+            end_offset: from.try_get_i64().ok()?,
+            file_len: from.try_get_u64().ok()?,
+            max_timestamp: from.try_get_i64().ok()?,
             index_entries: Vec::new(),
         };
-        for _ in 0..u32::from_be_bytes(take_array(&mut from)?) {
-            let mut number = || Some(u64::from_be_bytes(take_array(&mut from)?));
-            let offset = number()? as i64;
-            let at = number()?;
+        for _ in 0..from.try_get_u32().ok()? {
             segment.index_entries.push(SegmentIndexEntry {
-                offset,
-                position: at,
-                max_timestamp: number()? as i64,
+                offset: from.try_get_i64().ok()?,
+                position: from.try_get_u64().ok()?,
+                max_timestamp: from.try_get_i64().ok()?,
             });
         }
         let mut known = epochs.clone();
-        for _ in 0..u32::from_be_bytes(take_array(&mut from)?) {
-            let epoch = i32::from_be_bytes(take_array(&mut from)?);
-            if !known.assign(epoch, i64::from_be_bytes(take_array(&mut from)?)) {
+        for _ in 0..from.try_get_u32().ok()? {
+            let epoch = from.try_get_i32().ok()?;
+            if !known.assign(epoch, from.try_get_i64().ok()?) {
                 return None;
             }
         }

@@ -12,12 +12,12 @@
 
 use std::io;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use host::{Disk, OpenMode, is_disk_full};
 use raft_driver::unknown_format_error;
 
 use super::policy::ClosedSegment;
-use super::producers::{ProducerTable, take_array};
+use super::producers::ProducerTable;
 use super::recover::{ReplayedLogState, load_closed_segment};
 use super::segment::{index_path, partition_log_dir, segment_path};
 use super::truncate::TruncationRequest;
@@ -140,20 +140,18 @@ impl LogStartCheckpoint {
     /// Returns `None` if the data is truncated or corrupt, and an error if another version wrote
     /// it.
     fn decode(mut from: &[u8]) -> Option<io::Result<LogStartCheckpoint>> {
-        let crc = u32::from_be_bytes(take_array(&mut from)?);
+        let crc = from.try_get_u32().ok()?;
         if crc32c::crc32c(from) != crc {
             return None;
         }
-        let [version, incomplete] = take_array(&mut from)?;
+        let version = from.try_get_u8().ok()?;
+        let incomplete = from.try_get_u8().ok()?;
         if version != START_FILE_VERSION {
             return Some(Err(unknown_format_error("the start of a log")));
         }
-        let start_offset = i64::from_be_bytes(take_array(&mut from)?);
-        let first_segment_base = i64::from_be_bytes(take_array(&mut from)?);
-        let epoch = (
-            i32::from_be_bytes(take_array(&mut from)?),
-            i64::from_be_bytes(take_array(&mut from)?),
-        );
+        let start_offset = from.try_get_i64().ok()?;
+        let first_segment_base = from.try_get_i64().ok()?;
+        let epoch = (from.try_get_i32().ok()?, from.try_get_i64().ok()?);
         let preceding_epoch = Some(epoch).filter(|(epoch, _)| *epoch >= 0);
         Some(Ok(LogStartCheckpoint {
             start_offset,
