@@ -255,8 +255,7 @@ fn encode_member_ids(out: &mut Vec<u8>, ids: &[u64]) {
 }
 
 fn decode_member_ids(reader: &mut RopeReader<'_>) -> Option<Vec<u64>> {
-    let count = reader.take_array::<2>()?;
-    let count = usize::from(u16::from_le_bytes([count[0], count[1]]));
+    let count = usize::from(u16::from_le_bytes(reader.take_array()?));
     if count > MAX_MEMBER_IDS {
         return None;
     }
@@ -289,7 +288,7 @@ fn build_frame_with_crc(mut head: Vec<u8>, rest: &[Bytes]) -> Chunks {
 /// Verifies the CRC, and returns a reader for the rest of the frame.
 fn verify_frame_crc(frame: &Chunks) -> Option<RopeReader<'_>> {
     let mut reader = RopeReader::new(frame);
-    let expected = LittleEndianReader(&reader.take_array::<CRC_LEN>()?).u32()?;
+    let expected = u32::from_le_bytes(reader.take_array()?);
     let mut crc = crc32fast::Hasher::new();
     let mut skip = CRC_LEN;
     for part in frame.parts() {
@@ -380,14 +379,12 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
         2 => Request::Get { key: decode_key(&mut reader)? },
         3 => Request::Status,
         4 => Request::OpenSession,
-        8 => Request::TransferLeadership {
-            to: LittleEndianReader(&reader.take_array::<8>()?).u64()?,
-        },
+        8 => Request::TransferLeadership { to: u64::from_le_bytes(reader.take_array()?) },
         9 => Request::GetMembership,
         11 => Request::GetAddresses,
         10 => {
             let flags = reader.take_array::<1>()?[0];
-            let index = LittleEndianReader(&reader.take_array::<8>()?).u64()?;
+            let index = u64::from_le_bytes(reader.take_array()?);
             let voters = decode_member_ids(&mut reader)?;
             let learners = decode_member_ids(&mut reader)?;
             if flags > 3 {
@@ -402,7 +399,7 @@ pub(crate) fn decode_request(frame: &Chunks) -> Option<(u64, Request)> {
             })
         }
         7 => {
-            let max_items = LittleEndianReader(&reader.take_array::<4>()?).u32()?;
+            let max_items = u32::from_le_bytes(reader.take_array()?);
             Request::Range {
                 start_key: decode_key(&mut reader)?,
                 end_key: decode_key(&mut reader)?,
@@ -422,7 +419,7 @@ fn decode_write_request(kind: u8, reader: &mut RopeReader<'_>) -> Option<Request
         1 => WriteAction::Put,
         5 => WriteAction::Delete,
         _ => WriteAction::CompareAndSet {
-            expected_version: LittleEndianReader(&reader.take_array::<8>()?).u64()?,
+            expected_version: u64::from_le_bytes(reader.take_array()?),
         },
     };
     let key = decode_key(reader)?;
@@ -438,8 +435,7 @@ fn decode_kind_and_id(reader: &mut RopeReader<'_>) -> Option<(u8, u64)> {
 }
 
 fn decode_key(reader: &mut RopeReader<'_>) -> Option<Bytes> {
-    let len = reader.take_array::<2>()?;
-    let len = u16::from_le_bytes([len[0], len[1]]);
+    let len = u16::from_le_bytes(reader.take_array()?);
     if usize::from(len) > MAX_KEY_LEN {
         return None;
     }
@@ -494,12 +490,10 @@ pub(crate) fn decode_reply(frame: &Chunks) -> Option<(u64, Reply)> {
             learners: decode_member_ids(&mut reader)?,
         }),
         15 => {
-            let count = reader.take_array::<2>()?;
-            let one = |reader: &mut RopeReader<'_>| {
-                Some((LittleEndianReader(&reader.take_array::<8>()?).u64()?, decode_key(reader)?))
-            };
-            let all = 0..u16::from_le_bytes([count[0], count[1]]);
-            Reply::Addresses(all.map(|_| one(&mut reader)).collect::<Option<_>>()?)
+            let count = u16::from_le_bytes(reader.take_array()?);
+            let one =
+                |_| Some((u64::from_le_bytes(reader.take_array()?), decode_key(&mut reader)?));
+            Reply::Addresses((0..count).map(one).collect::<Option<_>>()?)
         }
         _ => return None,
     };
