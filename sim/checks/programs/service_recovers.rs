@@ -52,6 +52,8 @@ type ValidExcuses = Vec<(usize, Excuse)>;
 struct LoadRecord {
     successful_runs: u64,
     last_served_at: Option<Time>,
+    /// Whether an operation has been unsuccessful since `last_served_at`.
+    has_failed_since: bool,
 }
 
 #[derive(Default)]
@@ -87,10 +89,15 @@ impl ServiceRecovers {
         let has_restarted = self.load.get(&host).is_some_and(|it| it.successful_runs > 1);
         match failure.servers {
             ServerReaction::NotContacted => true,
-            ServerReaction::Replied => !has_restarted,
-            ServerReaction::Failed | ServerReaction::Unanswered => {
-                !has_restarted && self.was_load_served_to_the_end()
+            _ if has_restarted => false,
+            _ if self.was_load_served_to_the_end() => true,
+            // A refusal can be the server's fault too, if the first copy also got them in the end.
+            ServerReaction::Replied => !self.load.values().any(|it| it.has_failed_since),
+            // Nothing shows whether a client that prints no operations was served.
+            ServerReaction::Failed => {
+                self.load.values().all(|it| it.last_served_at.is_none() && !it.has_failed_since)
             }
+            ServerReaction::Unanswered => false,
         }
     }
 
@@ -109,9 +116,12 @@ impl ServiceRecovers {
             HistoryEvent::RunExited { code: 0 } => {
                 self.load.entry(observed.host).or_default().successful_runs += 1;
             }
-            HistoryEvent::Completed { kind: JepsenEventType::Ok, .. }
-            | HistoryEvent::Reported { kind: JepsenEventType::Ok, .. } => {
-                self.load.entry(observed.host).or_default().last_served_at = Some(observed.at);
+            HistoryEvent::Completed { kind, .. } | HistoryEvent::Reported { kind, .. } => {
+                let record = self.load.entry(observed.host).or_default();
+                record.has_failed_since = *kind != JepsenEventType::Ok;
+                if !record.has_failed_since {
+                    record.last_served_at = Some(observed.at);
+                }
             }
             _ => {}
         }

@@ -234,8 +234,11 @@ impl Probe<'_> {
             ServerReaction::Unanswered
         } else if contacts.server_error().is_some() {
             ServerReaction::Failed
-        } else {
+        } else if contacts.is_any_answering() {
             ServerReaction::Replied
+        } else {
+            // It has only tried to resolve a name.
+            ServerReaction::Unanswered
         };
         let failure = Some(ProbeFailure { servers, has_operations: run.prints_operations });
         self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle, failure });

@@ -212,7 +212,7 @@ fn collect_evidence(
         TestMistakeKind::Setup => {
             expects_coverage && (report.completed_all_phases || report.failure_class.is_some())
         }
-        TestMistakeKind::NoReadBack => report.completed_all_phases,
+        TestMistakeKind::NoReadBack => report.completed_all_phases && !history.has_timed_out,
     });
     evidence
 }
