@@ -38,6 +38,9 @@ impl Network {
             }
         });
         report_delivery_step(env, &packet, DeliveryStep::Arrived);
+        if !self.endpoints[end].is_alive_without_error() && !self.can_transmit(env, end) {
+            self.on_lost_reset(env, self.endpoints[end].peer_endpoint, &packet);
+        }
         let e = &mut self.endpoints[end];
         if !e.is_alive_without_error() || e.read_closed {
             report_delivery_step(

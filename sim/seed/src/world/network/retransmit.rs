@@ -61,7 +61,9 @@ impl Network {
         let next =
             env.now().saturating_add(self.link_model(e.route()).law.retry_delay(e.retransmissions));
         let deadline = e.retransmitting_since.saturating_add(e.retransmit_give_up_ns(env));
-        env.scheduler.schedule(next.min(deadline), NetworkEvent::Retransmit { endpoint });
+        // A probe can return after the deadline.
+        env.scheduler
+            .schedule(next.min(deadline).max(env.now()), NetworkEvent::Retransmit { endpoint });
     }
 
     pub(super) fn on_retransmit_timer(&mut self, env: &mut Env, end: usize) {
@@ -90,6 +92,20 @@ impl Network {
         let is_peer_lost = !self.endpoints[e.peer_endpoint].is_alive_without_error();
         if is_peer_lost && e.is_alive_without_error() && e.retransmit_queue.is_empty() {
             self.retransmit_later(env, end, Packet::WindowProbe);
+        }
+    }
+
+    /// Called if the peer cannot deliver the reset with which it answers the endpoint's `packet`.
+    pub(super) fn on_lost_reset(&mut self, env: &mut Env, end: usize, packet: &Packet) {
+        let e = &mut self.endpoints[end];
+        if !matches!(packet, Packet::WindowProbe) {
+            if !e.send_queue.is_empty() {
+                self.probe_closed_window(env, end);
+            }
+        } else if e.is_alive_without_error() && e.retransmit_queue.is_empty() {
+            // The backoff and the timeout continue.
+            e.retransmit_queue.push_back(Packet::WindowProbe);
+            self.arm_retransmit_timer(env, end);
         }
     }
 
