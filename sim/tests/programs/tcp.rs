@@ -192,3 +192,28 @@ except TimeoutError:
     let seconds: f64 = client_output(&path, "1")[0].parse().unwrap();
     assert!((1.2..=1.3).contains(&seconds), "{seconds}");
 }
+
+/// The socket has no keepalive and no timeout, so only a window probe can draw the reset.
+#[test]
+fn writer_at_a_closed_window_is_reset_by_a_peer_that_lost_power() {
+    require_tool(&["python3", "--version"]);
+    let server = r#"-c "
+import socket, time
+peer = socket.create_server(('', 7000)).accept()
+time.sleep(999)""#;
+    let client = r#"-c "
+import os, socket
+peer = socket.create_connection(('n1', 7000))
+try:
+    peer.sendall(bytes(6000000 if os.environ['WAVETANK_PHASE'] == 'load' else 1))
+except ConnectionError:
+    print('reset')""#;
+    let power_loss = "[[fault]]\nkind = 'power_loss'\non = 'n1'\nwhen = '1s'\nlasts = '100ms'\n";
+    // The first probes reach the rebooted host, but its resets are dropped.
+    let lost_resets = "[[fault]]\nkind = 'link_flaps'\nperiod = '1min'\non = 'n1'\n\
+                       others = 'clients'\ndirection = 'out'\nwhen = '900ms'\nlasts = '3s'\n";
+    for faults in [power_loss.to_string(), format!("{power_loss}{lost_resets}")] {
+        let path = write_scenario("closed_window", server, client, &faults);
+        assert_eq!(client_output(&path, "1"), ["reset"], "{faults}");
+    }
+}

@@ -220,6 +220,9 @@ fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
         dir.run_service("healthy", style, &tables, "")
             .assert_exit_and_phrases(0, &["not checked: whether writes work", CANNOT_RESTART]);
     }
+    let unjudged = format!("{CRASH}[check]\nservice_recovers = true\nmin_acks = 0\n");
+    dir.run_service("healthy", "once_silent", &unjudged, "")
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
     // That excuses no other mistake.
     dir.run_service("healthy", "once_unread", &tables, "").assert_exit_and_phrases(6, &[]);
     dir.storm(Some("once_409"), &format!("{CALM} --set within=2s settle=2s"), "healthy")
@@ -237,6 +240,8 @@ fn a_broken_service_fails_with_a_client_that_cannot_start_twice() {
         ("runs_out_of_writes", "once_500"),
         ("runs_out_of_writes", "steady"),
         ("runs_out_of_writes", "short"),
+        ("runs_out_of_quota", "once_409"),
+        ("runs_out_of_quota", "steady"),
     ] {
         dir.run_service(service, style, &tables, WITHOUT_REPLAYS)
             .assert_exit_and_phrases(2, &["no service after all faults were healed"]);

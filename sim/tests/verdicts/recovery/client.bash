@@ -51,6 +51,10 @@ case $WAVETANK_PHASE/$style in
     load/stock) read_key a 100 && write_key a $((${body:-100} - 1)) ;;
     load/hides_errors) write_key a "$WAVETANK_RUN"; read_key a; true ;;
     load/writes_twice) if [ "$WAVETANK_RUN" -lt 2 ]; then write_key a "$WAVETANK_RUN"; else read_key a; fi ;;
+    load/once_silent)
+        request PUT create_500 1 || exit
+        while sleep 0.1; do request PUT a 1; done
+        ;;
     load/steady | load/no_timeout | load/once_*)
         # These cannot start twice. The server refuses the first two with the status in their name.
         case $style in
