@@ -13,8 +13,8 @@ releases=(
     c9522820b8c10e4dde8126cf117750a63769cfce
 )
 
-# The Cargo profile of the simulator and its tests, and the program under test.
-export CI_PROFILE=${CI_PROFILE:-dev}
+# The Cargo profile of the slow steps, and the program that they test.
+export CI_PROFILE=${CI_PROFILE:-release}
 export WAVETANK=${WAVETANK:-${ci_dir%/*}/target/${CI_PROFILE/dev/debug}/wavetank}
 
 # fail MESSAGE: prints MESSAGE and exits with 1.

@@ -46,11 +46,11 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
           apt-get install -qq -y python3-pip python3-venv default-jdk-headless
-      # The builds of dependencies. Pull requests read what main has saved, and a release starts from nothing.
+      # The builds of dependencies. Pull requests read what the nightly run has saved, and a release starts from nothing.
       - uses: Swatinem/rust-cache@v2
         if: ${{ !inputs.release }}
         with:
-          key: ${{ github.event_name == 'schedule' && 'release' || 'dev' }}
+          key: ${{ github.event_name == 'push' && 'gate' || 'slow' }}
           workspaces: |
             . -> target
             . -> target/real
