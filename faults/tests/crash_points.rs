@@ -58,6 +58,7 @@ fn failed_count(save: Save, seed: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_seed_finds_a_save_that_is_not_atomic() {
     for seed in 0..4 {
         assert_eq!(failed_count(Save::Atomically, seed), 0);

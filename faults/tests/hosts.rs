@@ -267,6 +267,7 @@ fn run_and_replay(lines: &str, seed: u64) -> [(String, String); 2] {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn each_fault_alone_replays_to_the_same_digest() {
     let mut broken = Vec::new();
     for line in ALL_HOST_FAULTS.trim().lines() {
@@ -284,6 +285,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow tier"]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let [original, again] = run_and_replay(ALL_HOST_FAULTS, seed);
         prop_assert_eq!(&again.0, &original.0);

@@ -290,6 +290,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow tier"]
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let registry = registry_with_node(tolerant_node);
         let lines = faults_toml("when=0ms..800ms times=1..3", COMBINED_FAULTS_TOML);

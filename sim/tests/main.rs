@@ -3,6 +3,7 @@
 //! the last test finishes.
 
 mod debugging;
+mod end_to_end;
 mod input;
 mod nodes;
 mod plants;

@@ -118,11 +118,13 @@ fn session_bugs_are_caught() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn batch_bugs_are_caught() {
     assert_all_caught(BATCH_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn lease_bugs_are_caught() {
     assert_all_caught(LEASE_BUGS);
 }
@@ -130,6 +132,7 @@ fn lease_bugs_are_caught() {
 /// Runs the same seeds with a `lease_drift` that covers the clock drift, and with one that does
 /// not.
 #[test]
+#[ignore = "slow tier"]
 fn lease_without_drift_allowance_is_caught() {
     let args = "sim/tests/scenarios/drifting_leader.toml --seeds 0..20";
     let failed_in = |line: &str| failed_checks_in_sweep("drifting_leader", line);

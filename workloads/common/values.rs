@@ -111,6 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow tier"]
     fn pattern_has_the_requested_fraction_of_random_bytes() {
         for ppm in [0, 100, 7_000, 250_000, 1_000_000] {
             let bytes = build_pattern_pool(ppm);

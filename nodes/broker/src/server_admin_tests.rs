@@ -214,6 +214,7 @@ fn offset_delete_errors_match_kafka() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_groups_with_members_or_offsets_use_up_the_limit() {
     const CONNECTIONS: usize = 100;
     with_broker_at("limit", |host, addr| async move {

@@ -417,6 +417,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow tier"]
     fn secondary_index_dirties_all_its_leaves() {
         let dirtied = |indexed: bool| {
             let mut store = PartitionRowStore::default();

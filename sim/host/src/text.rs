@@ -262,6 +262,7 @@ mod tests {
 
         /// A chunk can end anywhere, even inside a surrogate pair.
         #[test]
+        #[ignore = "slow tier"]
         fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
             let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(UTF16_CHUNK_BYTES as usize / 4 + extra));
             for (encoding, bytes) in in_all_encodings(&text) {

@@ -77,6 +77,7 @@ fn registers_with_fifty_clients_are_decided() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn logs_with_fifty_clients_are_decided() {
     let log = HistoryShape { model: "log", ..BASE_SHAPE };
     assert_all_decided("distinct items", log.clone());

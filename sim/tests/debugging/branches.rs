@@ -121,6 +121,7 @@ fn is_caused_by_power_loss(failing: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
     let line =
         |seed| format!("swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use");
@@ -140,6 +141,7 @@ fn cause_of_a_forgotten_vote_is_the_power_loss_in_some_seed() {
 /// An expected symptom is not a failure. If a seed also fails another check, `cause` explains that
 /// check.
 #[test]
+#[ignore = "slow tier"]
 fn cause_explains_the_unexpected_violation() {
     let dir = program::scratch_dir("branches_expected");
     let file = dir.join("expected.toml");
@@ -174,6 +176,7 @@ fn cause_explains_the_unexpected_violation() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sweep_branches_from_seeds_that_reach_a_rare_state() {
     let dir = program::scratch_dir("branches_at");
     let line = "sweep swarm --seeds 0..12 --branch-at snapshot_installed --branches 3";

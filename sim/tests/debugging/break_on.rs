@@ -62,6 +62,7 @@ fn is_path(word: &&str) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn host_and_time_select_the_stops_and_the_run_is_unchanged() {
     require_tool(&["gdb", "--version"]);
     let run = failing_run();
@@ -94,6 +95,7 @@ fn host_and_time_select_the_stops_and_the_run_is_unchanged() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn breakpoint_that_never_matches_is_explained() {
     require_tool(&["gdb", "--version"]);
     for (breakpoint, why) in [

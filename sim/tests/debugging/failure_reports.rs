@@ -54,6 +54,7 @@ fn both_votes_are_shown() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn some_seed_shows_where_a_follower_got_stuck() {
     let arguments = failing_run("swarm_busy", "snapshot_never_reported", "converged");
     let report = Project::new("report_stuck").run(&format!("run {arguments}"));
@@ -63,6 +64,7 @@ fn some_seed_shows_where_a_follower_got_stuck() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn some_seed_shows_nothing_after_a_violation_in_the_steady_state() {
     let arguments = failing_run("swarm_groups", "leave_starts_no_rebalance", "consumers_keep_up");
     let report = Project::new("report_steady").run(&format!("run {arguments}"));
@@ -107,6 +109,7 @@ fn only_the_needed_fault_is_listed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn why_finds_the_fault_of_a_plan() {
     let project = project_that_fails_after_a_crash("report_why");
     let shrunk = project.run("shrink test.toml --runs 6 --jobs 1");
@@ -116,6 +119,7 @@ fn why_finds_the_fault_of_a_plan() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn why_names_every_fault_that_a_plan_needs() {
     let project = project_that_fails_after_a_crash("report_why_two");
     let text = std::fs::read_to_string(project.directory.join("test.toml")).unwrap();
@@ -233,6 +237,7 @@ fn write_on_a_thread_pool_is_attributed_to_the_function_that_asked_for_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn html_report_does_not_depend_on_the_output_format() {
     let project = Project::new("report_html");
     let [human, json, untraced] =

@@ -58,6 +58,7 @@ fn assert_source_lines_of(session: &str, gdb: &Printed) {
 
 /// Seeds and times depend on the build, so they come from the output and not from the manual.
 #[test]
+#[ignore = "slow tier"]
 fn manual_leads_from_storm_to_a_use_after_free() {
     require_tool(&["gdb", "--version"]);
     let read = |path| fs::read_to_string(project_root().join(path)).unwrap();

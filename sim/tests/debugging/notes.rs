@@ -123,6 +123,7 @@ fn generated_code_is_a_replay_risk_in_every_command() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn address_sanitizer_reports_are_grouped_by_bug() {
     let source = "#include <stdlib.h>
         #include <sys/random.h>
@@ -194,6 +195,7 @@ fn stripped_static_sanitizer_is_recognised() {
 
 /// A shorter run crashes the host while its log is empty, which provokes the other bug.
 #[test]
+#[ignore = "slow tier"]
 fn shrink_does_not_trade_one_bug_for_another() {
     let source = r#"#include <fcntl.h>
         #include <stdlib.h>

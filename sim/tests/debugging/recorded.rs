@@ -65,6 +65,7 @@ pub fn has_stable_start_and_lost_messages(seed: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn recording_does_not_change_the_run() {
     let failing = failing_run_args();
     let untraced = format!("{failing} --trace off");
@@ -90,6 +91,7 @@ fn recording_does_not_change_the_run() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn message_is_read_or_lost_once_and_causes_only_later_events_on_its_receiver() {
     let mut in_flight = BTreeMap::new();
     let mut read = BTreeMap::new();
@@ -119,6 +121,7 @@ fn message_is_read_or_lost_once_and_causes_only_later_events_on_its_receiver() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn heartbeats_are_caused_by_timers_and_responses_by_heartbeats() {
     let events = perfetto_events("heartbeats", &failing_run_args());
     let leader = &events.iter().find(|e| e["name"] == "leader, term 1").unwrap()["pid"];
@@ -156,6 +159,7 @@ fn timeout_during_a_stall_is_not_attributed_to_a_message_in_some_seed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn report_of_a_long_run_stays_small_keeps_the_fault_and_counts_omitted_events() {
     let html = run_and_read_output_file("long", "run leader_crash --report");
     assert!((1_800_000..2_000_000).contains(&html.len()), "{}", html.len());
@@ -180,6 +184,7 @@ fn report_of_a_long_run_stays_small_keeps_the_fault_and_counts_omitted_events() 
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sweep_report_has_the_same_failures_when_resumed_or_merged() {
     let dir = scratch_dir("recorded-sweeps").display().to_string();
     let sweep = |seeds: &str, out: &str| {

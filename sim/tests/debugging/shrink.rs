@@ -33,6 +33,7 @@ fn run_shrink(line: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn there_is_a_failure_to_shrink_in_some_seed() {
     seeds::seed_with_property("unsynced_hardstate", 0..1000, |seed| {
         let outcome = run_scenario(&format!(
@@ -43,6 +44,7 @@ fn there_is_a_failure_to_shrink_in_some_seed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn shrunk_plan_fails_in_the_same_way() {
     let seed = seeds::recorded_seed("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --runs 300");
@@ -76,6 +78,7 @@ fn shrunk_plan_fails_in_the_same_way() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn shrunk_plan_still_shows_the_symptoms() {
     let result = run_shrink("fast_path_loses_high_watermark --seed 1 --runs 100");
     assert!(
@@ -94,6 +97,7 @@ fn shrunk_plan_still_shows_the_symptoms() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn shrinking_is_deterministic() {
     let seed = seeds::recorded_seed("unsynced_hardstate");
     let line = format!("swarm --seed {seed} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --runs 40");
@@ -133,6 +137,7 @@ fn run_json_in_dir(dir: &Path, line: &str) -> (i32, Value, String) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn saved_plan_with_an_injected_bug_must_fail() {
     let dir = scratch_project_copy("shrink-kept");
     let seed = seeds::recorded_seed("unsynced_hardstate");
@@ -196,6 +201,7 @@ fn saved_plan_with_an_injected_bug_must_fail() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn saved_plan_that_still_fails_fails_the_sweep() {
     let dir = scratch_project_copy("shrink-fails");
     let from = project_root().join("sim/tests/scenarios/drifting_leader.toml");
@@ -217,6 +223,7 @@ fn saved_plan_that_still_fails_fails_the_sweep() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn injected_bug_is_searched_for_in_twenty_seed_ranges() {
     let line = format!("plants {PRE_WORKLOAD_BUG} --seeds 0..200 --shrink-budget 0s");
     let object = run_json(&line).remove(0);

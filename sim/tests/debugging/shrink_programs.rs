@@ -69,6 +69,7 @@ fn faults_and_duration_are_reduced_first_and_the_plan_replays() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn program_client_is_described_by_the_runs_of_its_command() {
     let text = shrink_text(&write_stale_scenario("shrink-runs"));
     let client = "    client c1: 3 runs, with 3 writes and 1 read of \"k\"; \

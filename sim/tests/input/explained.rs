@@ -13,6 +13,7 @@ use crate::program::{project_root, run_wavetank};
 use crate::test_dir::TestDir;
 
 #[test]
+#[ignore = "slow tier"]
 fn every_key_of_the_built_in_scenarios_is_explained() {
     let mut keys = BTreeSet::new();
     let all = crate::project::tidy::files_with_extension("toml").into_iter();

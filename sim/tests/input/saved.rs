@@ -52,6 +52,7 @@ fn read_project_file(path: impl AsRef<Path>) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn file_encoding_does_not_change_the_output() {
     let scenario = read_project_file("sim/scenarios/leader_crash.toml");
     let profile = read_project_file("sim/profiles/ssd_lan.toml");

@@ -21,6 +21,7 @@ fn run_expecting_pass(line: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_codec_round_trips_records_in_fewer_bytes() {
     let run_with =
         |codec: &str| run_expecting_pass(&format!("--seed 5 --set workload.1.compression={codec}"));
@@ -57,6 +58,7 @@ fn timeline_names_producers_after_their_hosts() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn broker_run_is_deterministic() {
     let verified = run_json(&format!("verify {SCENARIO_PATH} --seed 3")).remove(0);
     assert_eq!(verified["same"], true, "{verified}");

@@ -96,6 +96,7 @@ fn count_lost_connections(name: &str, writes: &str, fault: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn quiet_slow_and_paused_members_keep_their_connections() {
     let few = "clients = 1\nvalue = \"100B\"\nthink = \"10s..15s\"";
     let many = "clients = 5\nvalue = \"50KB\"\nthink = \"20ms..50ms\"";

@@ -67,6 +67,7 @@ fn closed_form_matches_the_dissertation() {
 /// Uses timeouts of 1 to 2 s, 1 ms ticks with random phases, and a constant message latency. A
 /// first term without a winner counts as a split vote.
 #[test]
+#[ignore = "slow tier"]
 fn split_vote_rate_matches_the_closed_form() {
     for (latency, l) in [("10ms", 0.01), ("100ms", 0.1), ("200ms", 0.2)] {
         let latency = format!("profile.link_latency.value={latency}..{latency}");
@@ -87,6 +88,7 @@ fn split_vote_rate_matches_the_closed_form() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn four_of_five_servers_with_equal_logs_match_availsim() {
     // The 90th percentile is close to the split votes: with 1,500 seeds it ranges from 540 to 680 ms.
     let mut all = sweep_metric_values("cold_start_elects", 6000, &[], "election_won");
@@ -103,6 +105,7 @@ fn four_of_five_servers_with_equal_logs_match_availsim() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn wide_timeout_ranges_match_figure_16() {
     for (range, published) in
         [("100ms..200ms", [85.0, 120.0, 166.0]), ("150ms..300ms", [125.0, 171.0, 244.0])]
@@ -125,6 +128,7 @@ fn wide_timeout_ranges_match_figure_16() {
 /// A candidate that cannot win delays the others more with the Raft library's timer rule than with
 /// the paper's.
 #[test]
+#[ignore = "slow tier"]
 fn rejected_vote_request_costs_less_if_it_does_not_reset_the_timer() {
     let mean_election_time = |restarts: &str| {
         let restarts = format!("cluster.config.timer_restarts={restarts}");

@@ -19,6 +19,7 @@ fn result_without_digest(run: &Value) -> [&Value; 4] {
 /// Runs 200,000 rows twice: with real bytes in messages, logs, tables, pages and files, and with
 /// zeros.
 #[test]
+#[ignore = "slow tier"]
 fn real_row_contents_change_no_metric() {
     let run = |contents: &str| {
         program::run_scenario(&format!("{LOW_MEMORY_RUN_ARGS} --set contents={contents}"))
@@ -71,6 +72,7 @@ fn too_small_disk_loses_no_rows() {
 /// Nodes crash, and their disks fill up and free up again. Every acknowledged row must be read
 /// back.
 #[test]
+#[ignore = "slow tier"]
 fn acknowledged_rows_survive_crashes_and_full_disks() {
     let out = program::scratch_dir("grid_troubled");
     let line = format!(
@@ -103,6 +105,7 @@ fn invalid_settings_are_rejected() {
 /// The pages need the memory of ten containers. A node reports that they do not fit, and does not
 /// start.
 #[test]
+#[ignore = "slow tier"]
 fn insufficient_memory_is_reported() {
     let output =
         program::run_wavetank(&["run", "sim/tests/scenarios/grid.toml", "--set", "pages=10000000"]);

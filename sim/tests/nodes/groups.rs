@@ -197,6 +197,7 @@ fn metric_count(outcome: &Outcome, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn groups_sharing_a_log_stay_isolated_and_converge() {
     let registry = leak(registry());
     let scenario = Library::discover(registry).load("sim/tests/scenarios/groups.toml", &[]);

@@ -204,6 +204,7 @@ fn metric_count(outcome: &Outcome, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn leases_are_mutually_exclusive() {
     let registry = leak(registry());
     let scenario = load_leases_scenario(registry, &[]);
@@ -217,6 +218,7 @@ fn leases_are_mutually_exclusive() {
 
 /// Without partitions or pauses, every proposal made before a stop succeeds.
 #[test]
+#[ignore = "slow tier"]
 fn graceful_stop_without_faults_loses_no_proposals() {
     let registry = leak(registry());
     let no_faults = [("fault.0.chance", "0%"), ("fault.1.chance", "0%")];

@@ -41,6 +41,7 @@ fn assert_plan_replays(path: &str) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn partition_affects_only_the_named_links() {
     let partitioned_links = |name, between: &str| {
         let fault =
@@ -97,6 +98,7 @@ fn metric_trigger_fires_only_once_its_condition_holds() {
 
 /// Ring and bridge partitions sample their shape when they start, and again when they heal.
 #[test]
+#[ignore = "slow tier"]
 fn partition_that_lasts_into_a_branch_heals_the_same_links() {
     for kind in ["network_ring", "network_bridge"] {
         let path = write_scenario(
@@ -194,6 +196,7 @@ fn warm_up_workload_fills_the_log_and_is_not_measured() {
 /// While a leader cannot commit, for whatever reason, it accumulates requests that clients have
 /// abandoned.
 #[test]
+#[ignore = "slow tier"]
 fn abandoned_requests_are_bounded() {
     let storm = "[[fault]]\nkind = 'retry_storm'\nwithin = '5ms'\nshare = '100%'\nwhen = '3s'\n\
                  [check]\nalways = ['waiters_bounded(600)', 'linearizable', 'exactly_once']";

@@ -36,6 +36,7 @@ fn data_replaced_by_a_snapshot_is_removed_only_after_its_marker_is_durable() {
 
 /// Before the fix, the slowest write in every seed took the full 5 s for which the disk was full.
 #[test]
+#[ignore = "slow tier"]
 fn leader_with_a_full_disk_steps_down() {
     for run in run_passing_sweep("leader_without_room", "0..5") {
         let slowest = run["measures"]["write_max"].as_f64().expect("writes");
@@ -47,6 +48,7 @@ fn leader_with_a_full_disk_steps_down() {
 /// Before the fix, a leader with a hung disk stayed leader, and the slowest write in every seed
 /// took the full 5 s.
 #[test]
+#[ignore = "slow tier"]
 fn leader_with_a_hung_disk_steps_down() {
     for run in run_passing_sweep("leader_disk_hangs", "0..10") {
         let slowest = run["measures"]["write_max"].as_f64().expect("writes");
@@ -66,6 +68,7 @@ fn slow_disk_causes_no_leader_change() {
 /// Before the fix, a group's only voter could become leader while it was still writing the previous
 /// leader's entries to disk, which makes raft-rs panic.
 #[test]
+#[ignore = "slow tier"]
 fn single_voter_leads_only_once_its_log_is_durable() {
     let seeds = run_passing_sweep("one_voter", "0..100");
     let acks = |run: &Value| run["measures"]["acks"].as_f64().unwrap_or(0.0);
@@ -75,6 +78,7 @@ fn single_voter_leads_only_once_its_log_is_durable() {
 /// Before the fix, 4 seeds in 40 had a non-linearizable read: an operation was reported as failed,
 /// but its duplicate was applied later.
 #[test]
+#[ignore = "slow tier"]
 fn operation_with_a_duplicate_in_flight_is_not_reported_as_failed() {
     for run in run_passing_sweep("late_copies", "0..40") {
         assert!(

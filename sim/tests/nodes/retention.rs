@@ -8,6 +8,7 @@ use crate::program::{run_scenario, run_wavetank};
 const SCENARIO_PATH: &str = "sim/tests/scenarios/brief_logs.toml";
 
 #[test]
+#[ignore = "slow tier"]
 fn retained_records_are_intact() {
     let failed = failed_checks_by_seed("retention", &format!("{SCENARIO_PATH} --seeds 0..40"));
     assert!(failed.is_empty(), "{failed:?}");
@@ -23,6 +24,7 @@ fn log_start_trace_lines(line: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn clock_steps_delete_nothing() {
     let long_retention =
         "--set cluster.config.retention=1h --set cluster.config.retention_bytes=0B";

@@ -21,6 +21,7 @@ fn run_fault_free(settings: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn no_storage_option_loses_or_duplicates_writes() {
     let out = program::scratch_dir("stored");
     let line =
@@ -41,6 +42,7 @@ fn no_storage_option_loses_or_duplicates_writes() {
 
 /// Before the fix, a node stopped on a full disk in 50 of 400 seeds, including 3 of these 10.
 #[test]
+#[ignore = "slow tier"]
 fn table_waits_for_space_on_a_full_disk() {
     let out = program::scratch_dir("stored_room");
     let line = format!("sweep swarm --set table=pages --seeds 0..10 --out {}", out.display());
@@ -50,6 +52,7 @@ fn table_waits_for_space_on_a_full_disk() {
 
 /// Delta snapshots are taken, sent, torn and restored, and all replicas end in the same state.
 #[test]
+#[ignore = "slow tier"]
 fn delta_snapshot_chains_restore_the_same_state() {
     let out = program::scratch_dir("deltas");
     let line =
@@ -62,6 +65,7 @@ fn delta_snapshot_chains_restore_the_same_state() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn compression_ratio_depends_on_the_random_fraction() {
     let ratio = |fraction: &str| {
         let settings = format!("--set encoding=lz4 --set random_share={fraction}");

@@ -181,37 +181,44 @@ pub const ALL_BROKER_BUG_CASES: [&[BugCase]; 8] = [
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn replication_bugs_are_caught() {
     assert_all_caught(REPLICATION_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn data_loss_bugs_are_caught() {
     assert_all_caught(DATA_LOSS_BUGS);
     assert_all_caught(DAMAGED_DISK_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn retention_bugs_are_caught() {
     assert_all_caught(RETENTION_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn leader_epoch_bugs_are_caught() {
     assert_all_caught(EPOCH_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn consumer_group_bugs_are_caught() {
     assert_all_caught(GROUP_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn liveness_bugs_are_caught() {
     assert_all_caught(LIVENESS_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn idempotent_producer_bugs_are_caught() {
     assert_all_caught(PRODUCER_BUGS);
 }

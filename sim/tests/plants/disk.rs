@@ -36,11 +36,13 @@ pub const DISK_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn disk_bugs_are_caught() {
     assert_all_caught(DISK_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn correct_node_passes_with_failing_disks_and_torn_writes() {
     for (name, scenario) in [("failing", FAILING_DISKS_SCENARIO), ("torn", TORN_WRITES_SCENARIO)] {
         assert_eq!(
@@ -51,6 +53,7 @@ fn correct_node_passes_with_failing_disks_and_torn_writes() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn correct_node_fails_only_if_disks_may_lose_fsynced_data() {
     let args = "sim/tests/scenarios/forgetful_disks.toml --seeds 0..60";
     let spared = failed_checks_in_sweep("spared", &format!("{args} --set atlas.forgets=0"));

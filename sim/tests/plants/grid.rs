@@ -20,6 +20,7 @@ pub const GRID_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn grid_bugs_are_caught() {
     assert_all_caught(GRID_BUGS);
 }

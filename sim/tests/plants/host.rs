@@ -16,6 +16,7 @@ pub const AVAILABILITY_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn availability_bugs_are_caught() {
     assert_all_caught(AVAILABILITY_BUGS);
 }

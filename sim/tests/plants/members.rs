@@ -48,6 +48,7 @@ const MEMBERSHIP_EFFECT_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn membership_change_bugs_are_caught() {
     assert_all_caught(MEMBERSHIP_BUGS);
 }

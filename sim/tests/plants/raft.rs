@@ -90,16 +90,19 @@ const READ_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn vote_and_term_bugs_are_caught() {
     assert_all_caught(VOTE_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn log_and_commit_bugs_are_caught() {
     assert_all_caught(LOG_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn apply_bugs_are_caught() {
     assert_all_caught(APPLY_BUGS);
 }
@@ -127,6 +130,7 @@ fn stale_read_bugs_are_caught() {
 /// Runs the same seeds with each harmless change. Some digest must differ, and every seed must
 /// still pass.
 #[test]
+#[ignore = "slow tier"]
 fn harmless_changes_fail_no_check() {
     let sweep = |change: &str| -> Vec<(String, String)> {
         let out = program::scratch_dir(&format!("neutral{change}")).display().to_string();

@@ -88,11 +88,13 @@ pub const BROKER_RULE_BUGS: &[BugCase] = &[
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn broken_rules_of_raft_and_the_store_are_caught() {
     assert_all_caught(RAFT_RULE_BUGS);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn broken_rules_of_the_broker_are_caught() {
     assert_all_caught(BROKER_RULE_BUGS);
 }

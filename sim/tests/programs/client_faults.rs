@@ -40,6 +40,7 @@ fn a_client_restarts_on_its_disk() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn any_fault_on_a_client_is_healed() {
     for fault in faults::words() {
         let directory = write_clients(

@@ -33,6 +33,7 @@ const STORM: &str =
     "storm --compose compose.yaml --client true --seed 0 --duration 1s --save s.toml";
 
 #[test]
+#[ignore = "slow tier"]
 fn a_compose_file_becomes_a_scenario_and_its_text_stays_text() {
     let compose = r#"
 services:
@@ -64,6 +65,7 @@ services:
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn the_default_faults_find_a_stale_lock_file() {
     let compose = "services: {app: {image: test, restart: always, init: true, command: sh -c 'mkdir /run/lock && sleep 999'}}";
     let directory = write_project("compose_bug", compose);
@@ -101,6 +103,7 @@ fn mistakes_are_named() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_service_that_stops_working_does_not_pass() {
     for (keys, code, text) in [
         (
@@ -146,6 +149,7 @@ fn a_service_may_have_the_name_of_a_host() {
 
 /// A worker that a restart repairs stays broken only in the seeds without the final fault.
 #[test]
+#[ignore = "slow tier"]
 fn only_some_seeds_restart_all_services_before_the_read_back() {
     let compose = "services: {app: {image: test, command: sleep 999}}";
     let directory = write_project("compose_final_fault", compose);

@@ -40,6 +40,7 @@ fn fast_syscalls(path: &str, seed: &str) -> Vec<u32> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn fast_path_gives_the_results_of_the_real_kernel() {
     let native = Command::new(&*PROGRAM).arg("loopback").output().unwrap();
     assert!(native.status.success() && native.stdout.is_empty(), "{native:?}");
@@ -79,6 +80,7 @@ fn thread_stops_for_the_scheduler_only_once_it_has_woken_a_rival() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn strace_shows_the_fast_path_and_does_not_change_the_run() {
     let path = echo_scenario("fast_strace");
     let traced = run_wavetank(&["run", &path, "--seed", "1", "--strace"]);
@@ -114,6 +116,7 @@ fn short_sleeps_grow_only_while_a_go_program_polls() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn dropped_trace_lines_do_not_count_towards_the_memory_limit() {
     // The trace keeps at most 200,000 of these lines, or 28 MB. All of them would be at least 68 MB.
     let path = write_scenario("many_lines", "seq 500000", "[limits]\nmemory = \"40MB\"\n");

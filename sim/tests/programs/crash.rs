@@ -246,6 +246,7 @@ fn write_store_scenario(name: &str, finish: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_server_loses_power_at_every_fsync_and_rename() {
     require_tool(&["python3", "--version"]);
     let fixed = write_store_scenario("crash_server_fixed", "os.fsync(os.open('.', os.O_RDONLY))");

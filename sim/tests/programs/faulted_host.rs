@@ -60,12 +60,14 @@ fn clock_reads_take_an_irregular_time_that_replays() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_loop_that_times_long_work_ends_with_a_warning() {
     let directory = write_faulted("long_calibration", "long_calibration", "", 60);
     assert_output(&directory, LOGS, 0, &["calibrated", "may not replay"]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn slow_computation_lets_a_crash_fall_between_two_syscalls() {
     let caught = |more: &str| {
         let faults =

@@ -46,6 +46,7 @@ fn nonzero(counts: &Value) -> BTreeSet<&str> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn listed_checks_and_metrics_are_those_that_observe_programs() {
     let mut always = checks::definitions();
     always.retain(|it| it.claim == PropertyKind::Always && (it.make)(None).is_ok());

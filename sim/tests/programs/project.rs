@@ -71,6 +71,7 @@ fn commands_are_found_in_path_and_in_node_modules() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn virtualenv_and_python_modules_work() {
     require_tool(&["python3", "--version"]);
     let main = "import installed, os\nprint(installed.NAME, os.getcwd())\n";

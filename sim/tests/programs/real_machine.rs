@@ -37,6 +37,7 @@ fn a_fork_loop_gets_eagain() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn endless_output_ends_the_run() {
     let directory =
         write_cluster("endless_output", "cluster = { hosts = 1, program = ['yes', ''] }");

@@ -67,6 +67,7 @@ fn generated_code_that_cannot_be_trapped_is_reported() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn busy_waits_end_at_the_same_point_in_every_run() {
     let modes =
         ["spin", "count", "wrap", "repeat", "compute", "backoff", "ring", "together", "rdtsc"];
@@ -98,6 +99,7 @@ fn rdtsc_stub_is_fast_and_survives_signals_and_fixed_mappings() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn busy_wait_that_cannot_be_proved_is_reported() {
     let risks = replay_risks(&scenario_for("slow"));
     assert!(risks.len() == 1 && risks[0].contains("was preempted"), "{risks:?}");

@@ -50,6 +50,7 @@ fn sweep(dir: &TestDir, options: &str) -> (Vec<Value>, Value) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_hits_a_window_that_seeds_miss_and_its_failure_replays_and_shrinks() {
     let dir = project("window", "unlink_before_rename");
     assert_eq!(sweep(&dir, "--seeds 0..30").1["passed"], 30);
@@ -70,6 +71,7 @@ fn search_hits_a_window_that_seeds_miss_and_its_failure_replays_and_shrinks() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_cuts_the_power_at_a_reply_that_precedes_its_fsync() {
     let dir = project("early_reply", "rare_reply_before_fsync");
     let options = "--seeds 0..20 --set fault.0.kind=power_loss";
@@ -81,6 +83,7 @@ fn search_cuts_the_power_at_a_reply_that_precedes_its_fsync() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_adds_no_faults_to_a_test_of_failover() {
     TestDir::new("search_failover")
         .run_wavetank("sweep swarm_degraded --search --seeds 0..16")
@@ -88,6 +91,7 @@ fn search_adds_no_faults_to_a_test_of_failover() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_adds_no_fault_that_the_scenario_has_turned_off() {
     let dir = project("turned_off", "unlink_before_rename");
     let (_, summary) = sweep(&dir, "--seeds 0..30 --search --set swarm.kinds_off=100%");
@@ -105,6 +109,7 @@ fn search_adds_no_fault_that_the_scenario_has_turned_off() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn aimed_fault_stays_on_the_host_of_its_trigger() {
     let dir = TestDir::new("search_one_host");
     dir.write_file(
@@ -126,6 +131,7 @@ fn aimed_fault_stays_on_the_host_of_its_trigger() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_faults_only_the_sites_of_hosts_that_the_scenario_targets() {
     // Only n1 has clients.
     let dir = project("other_host", "unlink_before_rename");
@@ -141,6 +147,7 @@ fn search_faults_only_the_sites_of_hosts_that_the_scenario_targets() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn variants_of_a_crash_are_aimed_like_it() {
     let dir = project("variants", "none");
     for kind in ["crash_loop", "rack_power_loss"] {
@@ -151,6 +158,7 @@ fn variants_of_a_crash_are_aimed_like_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn search_does_not_depend_on_jobs_or_interrupts() {
     let dir = project("order", "none");
     let results_of = |name: &str, jobs: u32| {
@@ -170,6 +178,7 @@ fn search_does_not_depend_on_jobs_or_interrupts() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn shards_merge_and_a_later_search_starts_with_new_sites() {
     let dir = project("shards", "none");
     for shard in 1..=2 {
@@ -199,6 +208,7 @@ fn shards_merge_and_a_later_search_starts_with_new_sites() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn default_storm_tears_an_append_and_passes_the_correct_store() {
     let dir = project("torn", "none");
     storm(&dir, "--jobs 2", "torn_tail_drops_log")
@@ -210,6 +220,7 @@ fn default_storm_tears_an_append_and_passes_the_correct_store() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn storm_leaves_out_what_the_server_refuses_without_faults() {
     storm(&project("probe", "none"), "--duration 1s --seeds 0..8", "small_puts_only")
         .assert_exit_and_phrases(0, &["left out: deletes", "left out: values of 4KiB and more"]);
@@ -235,6 +246,7 @@ fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn read_back_continues_as_long_as_it_makes_progress() {
     project("throttled", "throttled_after_restart")
         .run_wavetank("run test.toml --set fault.0.chance=0% count=40 clients=2 deletes=1% check.service_recovers=true")
@@ -242,6 +254,7 @@ fn read_back_continues_as_long_as_it_makes_progress() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn slow_read_back_still_compares_the_replicas() {
     let dir = project("slow_replicas", "throttled_after_restart");
     let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
@@ -258,6 +271,7 @@ fn unreadable_last_key_is_a_loss_and_no_outage() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn failed_probe_is_never_excused_and_keeps_the_known_failures() {
     let dir = project("known_probe", "none");
     storm(&dir, "--calm --seed 0 --known known --remember", "no_fsync")
@@ -283,6 +297,7 @@ fn probe_sends_nothing_that_the_user_has_ruled_out() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn lost_write_is_an_unconfirmed_cause_if_other_faults_follow_it() {
     let dir = project("coincidence", "no_fsync");
     let fault = |kind: &str, at: &str| {
@@ -299,6 +314,7 @@ fn lost_write_is_an_unconfirmed_cause_if_other_faults_follow_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn server_that_cannot_delete_after_a_restart_has_not_recovered() {
     storm(&project("deletes", "none"), "--calm --seed 0", "no_delete_after_restart")
         .assert_exit_and_phrases(2, &["(deleting", "the index is closed"]);
@@ -315,6 +331,7 @@ fn reply_that_reports_corruption_fails_a_storm() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn replica_that_lacks_data_fails_the_read_back_from_each_host() {
     let dir = project("replicas", "none");
     dir.run_wavetank("run test.toml --set hosts=2").assert_exit_and_phrases(0, &[]);
@@ -335,6 +352,7 @@ fn slow_server_passes_a_storm() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sample_of_crash_points_includes_the_rare_operations() {
     let dir = project("crash", "none");
     let run = "run='./store torn_tail_drops_log'";
@@ -346,6 +364,7 @@ fn sample_of_crash_points_includes_the_rare_operations() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn seed_has_the_same_digest_whether_or_not_init_is_cached() {
     let dir = project("init", "none");
     let scenario = fs::read_to_string(dir.0.join("test.toml")).unwrap();
@@ -367,6 +386,7 @@ fn seed_has_the_same_digest_whether_or_not_init_is_cached() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn plan_records_the_final_power_loss_and_can_ask_for_a_sampled_one() {
     let dir = project("plans", "none");
     let writer = "sh -c 'while :; do head -c 9000 /dev/zero >> junk; sleep 0.2; done'";
@@ -416,4 +436,12 @@ fn client_that_fails_at_startup_is_reported_after_few_syscalls() {
     dir.write_file("test.toml", &(scenario + client))
         .run_wavetank("run test.toml --set fault.0.when=1ms")
         .assert_exit_and_phrases(6, &["fails at startup", "no module named driver"]);
+}
+
+#[test]
+fn a_short_search_finds_the_rare_operation_and_aims_a_run() {
+    let dir = project("short", "unlink_before_rename");
+    let (_, summary) = sweep(&dir, "--seeds 0..6 --search --jobs 1");
+    assert!(summary["aimed"].as_u64() > Some(0), "{summary}");
+    assert!(summary["sites"]["unlink log"].is_object(), "{summary}");
 }

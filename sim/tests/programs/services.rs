@@ -147,6 +147,7 @@ fn a_start_order_that_cannot_hold_is_reported() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_restart_policy_excuses_an_exit_but_no_crash() {
     let top = "boot = '1s'\nworkload = [{ kind = 'program', run = 'sleep 0.5' }]";
     for (policy, end, code) in [

@@ -37,23 +37,27 @@ fn an_ignored_test_runs_its_client() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn each_storm_of_a_test_runs_its_own_client() {
     assert_fails_with("loop_over_captures", &["storm test failed", "client 2 failed"]);
     assert_passes("after_a_caught_failure", &["--test-threads", "1"]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_panic_of_the_client_is_a_failure_under_should_panic() {
     assert_passes("expects_a_panic", &[]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn storms_work_inside_a_tokio_runtime() {
     assert_passes("in_current_thread_runtime", &[]);
     assert_fails_with("in_multi_thread_runtime", &["storm test failed", "client 1 failed"]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_client_that_is_not_reached_fails_the_storm() {
     for name in
         ["returns_early", "unreached_expects_a_panic", "other_settings", "on_a_named_thread"]
@@ -77,6 +81,7 @@ fn the_setup_runs_once_before_clients_and_faults() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_failed_setup_fails_the_test_with_its_cause() {
     assert_fails_with("setup_returns_an_error", &["setup command", "no such table"]);
     assert_fails_with("setup_panics", &["setup command", "no such table"]);

@@ -86,6 +86,7 @@ pub fn assert_matches_native(name: &str, program: &[&str], min_lines: usize) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn common_syscalls_match_the_real_kernel() {
     assert_matches_native("conform", &[&conform_example_path().display().to_string()], 60);
 }
@@ -141,6 +142,7 @@ fn nothing_reaches_the_real_machine() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn seed_determines_all_randomness_that_a_program_sees() {
     let script =
         "sh -c 'head -c 8 /dev/urandom | od; date +%N; echo $$; ls -i / | head -3; mktemp -u'";
@@ -268,6 +270,7 @@ fn simulated_program_makes_no_real_socket_or_file_write_syscalls() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn random_file_syscalls_match_the_real_kernel() {
     require_tool(&["python3", "--version"]);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/examples/conform/random_files.py");

@@ -92,6 +92,7 @@ fn read_boundaries(path: &str, seed: u64) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
     require_tool(&["python3", "--version"]);
     let is_natural =
@@ -115,6 +116,7 @@ fn writes_are_split_only_at_segment_boundaries_unless_a_fault_is_active() {
 
 /// The writes are frequent, so that they would take the fast path.
 #[test]
+#[ignore = "slow tier"]
 fn write_can_find_a_reset_that_poll_did_not_report() {
     require_tool(&["python3", "--version"]);
     let client = r#"-c "

@@ -31,6 +31,7 @@ fn write_template(name: &str, commands: &[(&str, &str)]) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn commands_are_scheduled_as_their_prefixes_say() {
     let names = [
         "first_a",
@@ -127,6 +128,7 @@ fn a_driver_that_outlasts_the_load_gets_to_its_checks() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_sweep_fails_if_faults_always_keep_finally_from_running() {
     let directory = write_template(
         "template_skipped",

@@ -31,12 +31,14 @@ fn holds_let_a_thread_get_far_ahead() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_holds_open_a_window_of_milliseconds() {
     assert_eq!(failing_seeds("race=lease", 30), 0);
     assert!(failing_seeds("race=lease thread_holds=100% fault.0.share=100%", 30) > 0);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_hold_between_two_syscalls_finds_a_race_and_replays() {
     assert_eq!(failing_seeds("race=two_locks", 10), 0);
     let settings = "race=two_locks thread_holds=100% fault.0.share=100% longest=2ms";

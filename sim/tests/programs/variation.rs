@@ -16,6 +16,7 @@ echo order= $(ls -U d); echo pid= $$; echo id= $(cat /etc/machine-id); echo init
 echo uptime= $(cut -d. -f1 /proc/uptime); echo reused= $((old == $(stat -c %i new))); sleep 99"""]"#;
 
 #[test]
+#[ignore = "slow tier"]
 fn the_constants_of_a_host_come_from_the_seed() {
     let directory = write_cluster("variation", SCENARIO);
     let run = |seed| assert_output(&directory, &format!("run s.toml --seed {seed} --logs"), 0, &[]);

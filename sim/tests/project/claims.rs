@@ -151,6 +151,7 @@ fn shortening_overrides(scenario: &Scenario) -> Vec<(String, String)> {
 /// A fitted constant that affects no prediction would only reproduce the figure that it was fitted
 /// to. Scenarios with many CI seeds are fast, so they are tried first.
 #[test]
+#[ignore = "slow tier"]
 fn every_fitted_constant_affects_a_prediction() {
     let mut all = all_scenarios();
     all.retain(|s| !s.claims.rows.is_empty());
@@ -248,6 +249,7 @@ fn json_output_has_every_row_with_all_keys() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn errors_for_broken_claims_are_golden() {
     let cases: [(&str, (&str, &str), &str); 18] = [
         ("role", ("role = \"predicted\"", "role = \"predcited\""), "did you mean `predicted`?"),
@@ -308,6 +310,7 @@ fn errors_for_broken_claims_are_golden() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn invalid_reproduce_arguments_are_usage_errors() {
     for (line, phrase) in [
         ("reproduce confman_insight", "did you mean `confman_insights`?"),

@@ -48,6 +48,7 @@ fn guide_and_readme_stay_short() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn how_a_run_works_is_golden() {
     Chapter::read("how-a-run-works").follow(&ReaderDir::new("run").0, runs_whole_guide());
 }
@@ -65,6 +66,7 @@ fn rust_service_is_golden() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn program_and_its_ci_job_are_golden() {
     require_python();
     let dir = ReaderDir::new("program");
@@ -96,6 +98,7 @@ fn timeouts_are_golden() {
 
 /// A fix in an imported module leaves the hashes in the saved plan unchanged.
 #[test]
+#[ignore = "slow tier"]
 fn fix_in_an_imported_module_is_not_taken_for_nondeterminism() {
     require_python();
     let chapter = Chapter::read("program");

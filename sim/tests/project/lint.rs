@@ -52,6 +52,7 @@ const BANNED_API_SNIPPETS: [(&str, &str); 21] = [
 ];
 
 #[test]
+#[ignore = "slow tier"]
 fn every_banned_use_is_flagged_with_an_alternative() {
     let rules = fs::read_to_string(project_root().join("nodes/clippy.toml")).unwrap();
     let dir = scratch_dir("lint");

@@ -90,6 +90,7 @@ fn metric_of_short_runs(sets: &str, metric: &str) -> Vec<f64> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn bursts_keep_the_slowest_fsyncs_out_of_most_runs() {
     // With independent samples, 15 of a leader's 300 fsyncs take more than 15 ms.
     let disk = "disk_sync=1ms..16ms";

@@ -92,6 +92,7 @@ fn every_accepted_scenario_key_is_described() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn metrics_have_the_units_that_runs_report() {
     let descriptions = checks::metric_descriptions();
     for scenario in ["leader_crash", "swarm_groups"] {

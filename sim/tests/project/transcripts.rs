@@ -38,6 +38,7 @@ fn run_failing_seed(seed: u64) -> Output {
 /// only violation, a timeline that shows the power loss, an undisturbed first term, and adjacent
 /// seeds that pass.
 #[test]
+#[ignore = "slow tier"]
 fn vote_is_forgotten_in_some_seed() {
     let run = |seed: u64| program::run_scenario(&format!("swarm --seed {seed} {FORGOTTEN_VOTE}"));
     let seed = seeds::seed_with_property("forgotten_vote", 1..3000, |seed| {
@@ -361,6 +362,7 @@ fn tour_scenarios() -> Vec<(u64, String, String)> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
     let output = run_wavetank(&[]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
@@ -417,6 +419,7 @@ fn project_without_tour_scenarios_has_no_tour() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_metric_of_a_run_is_explained() {
     let run = program::run_scenario("swarm --seed 7");
     for name in run["measures"].as_object().unwrap().keys() {

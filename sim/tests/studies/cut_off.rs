@@ -76,6 +76,7 @@ fn run_as_json(dir: &Path) -> Value {
 const LIMIT_M: &str = "[[constraint]]\nmean = 'm <= 3500ms'\n[recommend]\nminimise = 'syncs'\n";
 
 #[test]
+#[ignore = "slow tier"]
 fn metric_that_was_cut_off_meets_no_limit() {
     let with_fault = |kind: &str| SCENARIO.replace("\"crash\"", &format!("\"{kind}\""));
     let with_leases = |scenario: String| {
@@ -133,6 +134,7 @@ fn fault_just_before_the_end_cuts_off_an_outage_that_has_barely_begun() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn outage_that_ends_within_the_recovery_is_not_a_lower_bound() {
     let scenario = SCENARIO.replace("settle =", "recovery = \"20s\"\nsettle =");
     let result = run_as_json(&write_study("recovery", &scenario, "no_ack_max", LIMIT_M));

@@ -105,6 +105,7 @@ fn population(quantile: fn(f64) -> f64) -> Vec<f64> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn intervals_cover_the_means_of_rare_and_skewed_distributions() {
     let populations = [
         ("uniform", population(|p| 100.0 + p)),
@@ -128,6 +129,7 @@ fn intervals_of_many_seeds_are_not_much_wider_than_necessary() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn bounded_intervals_always_exist_and_cover_the_mean() {
     // The monthly elections that `tune` estimates: one disruption always causes one, another rarely.
     let values = population(|p| 30.0 + 30.0 * f64::from(p < 0.03));
@@ -140,6 +142,7 @@ fn bounded_intervals_always_exist_and_cover_the_mean() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn paired_intervals_cover_the_difference_and_the_reduction() {
     let mut rng = seeded_rng(2);
     let before = draw(&population(|p| (-3.0 * p.ln()).floor()), 1_000, &mut rng);
@@ -176,6 +179,7 @@ fn simulate(scenario: &str, setting: &str, metrics: &[&str]) -> Vec<Vec<f64>> {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn intervals_cover_the_means_of_simulated_metrics() {
     let elections = &["election_won", "elections_split"][..];
     let outages = &["needless_elections", "no_leader_max", "no_ack_max", "write_p99"][..];

@@ -179,6 +179,7 @@ fn external_measurements_are_imported_in_their_original_encoding() {
 
 /// `probe` measures this latency, but no built-in profile has it.
 #[test]
+#[ignore = "slow tier"]
 fn thread_that_runs_during_its_wake_up_violates_no_invariant() {
     crate::test_dir::TestDir::new("slow_wake_ups")
         .run_wavetank("sweep swarm_three --seeds 0..20 --set profile.thread_wake.value=100us..5ms")

@@ -70,6 +70,7 @@ fn finished_run_count(out: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn interrupted_study_resumes_with_the_same_results() {
     let small = ["--seeds", "0..6", "--format", "json", "--jobs", "1"];
     let interrupted_dir = scratch_dir("study-broken");
@@ -231,6 +232,7 @@ fn errors_in_the_file_are_not_attributed_to_arguments() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn failed_runs_are_listed_with_a_rerun_command() {
     let out = scratch_dir("study-vacuous");
     let few = ["--seeds", "0..2", "--set", "heartbeat=25ms", "min_acks=100000000"];
@@ -261,6 +263,7 @@ fn failed_runs_are_listed_with_a_rerun_command() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn run_that_exceeded_the_memory_limit_is_retried() {
     let out = scratch_dir("study-raised-limit");
     let failed_runs = |memory: &str| {
@@ -352,6 +355,7 @@ fn study_json(name: &str, options: &str) -> Value {
 
 /// Each case has two cells, of which the first shows the failure unless the other input is set.
 #[test]
+#[ignore = "slow tier"]
 fn tour_studies_recommend_a_fix_only_if_their_failure_occurs() {
     let cases = [
         ("lost_leases", "--set election_timeout=150ms..300ms payload=2KB", "--set stall=10ms"),

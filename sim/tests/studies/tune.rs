@@ -23,6 +23,7 @@ fn run_tune(name: &str, more: &[&str]) -> (Option<i32>, Value) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn report_is_golden() {
     let line = ["tune", "--for=etcd", "--rtt=10ms", "--rate=20/s", "--seeds=0..6", "--out=mine"];
     let output = wavetank_command(&scratch_dir("tune-golden"), &line).output().unwrap();
@@ -35,6 +36,7 @@ fn report_is_golden() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
     let (code, result) =
         run_tune("tune-stall", &["--for=etcd", "--survive=disk_stall 2500ms 4/month"]);
@@ -50,6 +52,7 @@ fn stall_to_survive_changes_the_recommendation_and_its_seed_shows_why() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn no_election_in_a_few_runs_is_not_reported_as_a_rate_of_zero() {
     let (_, result) = run_tune("tune-zero", &["--for=etcd", "--seeds=0..20"]);
     let best = &result["recommended"];
@@ -69,6 +72,7 @@ fn no_election_in_a_few_runs_is_not_reported_as_a_rate_of_zero() {
 /// All hosts pause for longer than any of the current timeouts, and in some seeds the leader is
 /// re-elected.
 #[test]
+#[ignore = "slow tier"]
 fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
     let now = "--now=heartbeat=40ms,election=200ms";
     seeds::seed_with_property("leader_wins_again", (0..120).step_by(6), |first| {
@@ -86,6 +90,7 @@ fn election_counts_even_if_the_leader_is_reelected_in_some_seed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn consul_survives_a_stall_and_gets_no_figures_from_the_built_in_store() {
     let (_, result) = run_tune(
         "tune-consul",
@@ -98,6 +103,7 @@ fn consul_survives_a_stall_and_gets_no_figures_from_the_built_in_store() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn nothing_is_recommended_if_no_setting_survives() {
     let (code, result) = run_tune(
         "tune-nothing",

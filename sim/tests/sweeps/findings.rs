@@ -81,6 +81,7 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
 
 /// The test below needs two adjacent ranges that have the same single kind of failure.
 #[test]
+#[ignore = "slow tier"]
 fn two_sweeps_have_the_same_failure_in_some_seed() {
     let dir = scratch_dir("findings_alike");
     let kinds = |first: u64| {
@@ -98,6 +99,7 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_failures_missing_from_the_known_file_are_new() {
     let votes = vote_bug_sweep_args();
     let first = seeds::recorded_seed("restamped_entries");
@@ -229,6 +231,7 @@ fn missing_shard_is_reported_with_the_command_that_runs_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn coverage_records_fault_targets_without_changing_the_run() {
     let out = |name| scratch_dir(name).display().to_string();
     let sweep = "sweep leader_crash --seeds 0..3 --out";

@@ -121,6 +121,7 @@ fn interrupted_sweep_reports_finished_seeds_and_resumes() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sigterm_interrupts_a_sweep() {
     let out = scratch_dir("interrupt-term");
     let output = interrupt_sweep(&out, "-TERM");
@@ -129,6 +130,7 @@ fn sigterm_interrupts_a_sweep() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sweep_that_exceeds_its_time_budget_fails() {
     let run_with_budget = |dir: &str, more: &[&str]| {
         let mut command = sweep_command(&scratch_dir(dir), "0..100000");
@@ -174,6 +176,7 @@ fn interrupted_tour_prints_only_a_notice() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn closed_stdout_pipe_is_not_an_error() {
     for line in ["list", "run leader_crash --trace full"] {
         let (reader, writer) = std::io::pipe().expect("a pipe");

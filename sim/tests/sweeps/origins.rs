@@ -59,6 +59,7 @@ fn plan_replays_with_its_injected_bugs_and_settings() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn failure_records_its_origin_in_every_format() {
     let dir = scratch_dir("origins_forms");
     let files = "--junit @/j.xml --markdown @/m.md --failed-seeds @/seeds --out @/out";
@@ -90,6 +91,7 @@ fn failure_records_its_origin_in_every_format() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn failure_from_another_build_does_not_pass_silently() {
     let dir = scratch_dir("origins_other");
     for line in [
@@ -125,6 +127,7 @@ fn failure_from_another_build_does_not_pass_silently() {
 /// If the saved plan no longer causes a torn write during recovery, update mode replaces it with
 /// the plan of a seed that does.
 #[test]
+#[ignore = "slow tier"]
 fn torn_recovery_plan_fails_only_with_the_old_recovery_in_some_seed() {
     let dir = scratch_dir("origins_torn");
     let plan = |seed: u64| format!("faults/plans/swarm_busy-kernel-{seed}.toml");

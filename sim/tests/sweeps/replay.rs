@@ -30,6 +30,7 @@ fn sweep_results(scenario: &str, seeds: &str, jobs: u64) -> BTreeMap<u64, Value>
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn seed_has_the_same_digest_alone_repeated_and_in_sweeps() {
     let alone = run_scenario(&format!("{SCENARIO_NAME} --seed 7"));
     assert_eq!(run_scenario(&format!("{SCENARIO_NAME} --seed 7")), alone);
@@ -64,6 +65,7 @@ fn multi_host_power_loss_seed(n: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn saved_plan_replays_the_same_faults_in_some_seeds() {
     let dir = scratch_dir("replay-plan");
     let mut fired_count = 0;
@@ -110,6 +112,7 @@ fn shortening_options(scenario: &str) -> &str {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_build_and_machine_has_the_golden_digests() {
     let entries = fs::read_dir(project_root().join("sim/scenarios")).unwrap();
     let mut names: Vec<String> = entries

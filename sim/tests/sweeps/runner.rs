@@ -85,6 +85,7 @@ fn bug_free_results() -> &'static BTreeMap<u64, Value> {
 
 /// Uses the `wavetank` binary, because the example has a different allocator.
 #[test]
+#[ignore = "slow tier"]
 fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
     let classes = |scenario: &str, seeds: &str| {
         let out = scratch_dir(&format!("runner-least-{scenario}")).display().to_string();
@@ -99,6 +100,7 @@ fn minimum_memory_limit_fits_small_seeds_and_stops_large_ones() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn resumed_sweep_retries_seeds_that_exceeded_the_memory_limit() {
     let sweep = |out: &Path, memory: &str| {
         let out = out.display().to_string();
@@ -142,6 +144,7 @@ fn saved_plan_that_hangs_ends_the_sweep() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn seed_that_kills_its_worker_fails_alone() {
     let cases: [(&str, &str, &str, &[&str]); 5] = [
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
@@ -359,6 +362,7 @@ fn is_alive(pid: u32) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
     let out = scratch_dir("runner-ended");
     let interrupted =
@@ -377,6 +381,7 @@ fn repeatedly_interrupted_sweep_matches_an_uninterrupted_one() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn merged_shards_equal_the_full_sweep() {
     let shards: Vec<PathBuf> = (1..=3)
         .map(|number| {
@@ -440,6 +445,7 @@ fn resume_requires_an_existing_sweep() {
 
 /// A file size limit simulates a full disk: a write stores what fits and then fails.
 #[test]
+#[ignore = "slow tier"]
 fn full_disk_stops_the_sweep_and_keeps_written_results() {
     let out = scratch_dir("runner-full");
     let line = format!(

@@ -34,6 +34,7 @@ fn every_source_of_nondeterminism_is_found() {
 /// Leases expire at a wall-clock time, so the perturbed process keeps the same wall clock.
 /// Everything else is perturbed.
 #[test]
+#[ignore = "slow tier"]
 fn node_that_records_wall_clock_time_verifies() {
     let output = run_wavetank(&["verify", "sim/tests/scenarios/grid.toml", "--seed", "1"]);
     assert!(output.status.success(), "{output:?}");

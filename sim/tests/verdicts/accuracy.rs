@@ -82,6 +82,7 @@ fn data_loss_is_a_safety_failure_even_after_a_liveness_violation() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn faults_without_effect_fail_a_sweep_with_a_reason() {
     let wiped = "[[fault]]\nkind = \"disk_wiped\"\non = \"n2\"\nwhen = \"500ms\"\nlasts = \"100ms\"\n\
                  [check]\nalways = [\"election_safety\"]\n";
@@ -141,6 +142,7 @@ fn partitioned_candidate_does_not_count_as_leaderless_time() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn client_outage_is_measured_for_any_cause() {
     let outage = |kind: &str| {
         format!(

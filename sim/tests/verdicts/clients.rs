@@ -236,6 +236,7 @@ fn server_that_cannot_restart_after_a_fault_fails() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn server_that_hangs_after_a_fault_before_the_first_write_fails() {
     require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("hangs");
@@ -331,6 +332,7 @@ http.server.ThreadingHTTPServer((sys.argv[1], 8080), Store).serve_forever()
 "#;
 
 #[test]
+#[ignore = "slow tier"]
 fn store_without_fsync_fails_at_any_duration() {
     require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("fsync");
@@ -350,6 +352,7 @@ fn store_without_fsync_fails_at_any_duration() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn misconfiguration_is_reported_and_stops_the_storm() {
     require_tool(&[PYTHON, "--version"]);
     let dir = TestDir::new("setup");
@@ -389,6 +392,7 @@ fn worker_memory_limit_does_not_apply_to_the_program() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn storm_supports_sweep_options() {
     let dir = TestDir::new("sweep");
     dir.write_client_script(&[WRITE_OP_JSON], &[r#"{"f": "read", "key": "a"}"#]);

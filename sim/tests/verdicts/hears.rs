@@ -102,6 +102,7 @@ fn format_outcome(outcome: &Outcome) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn unsubscribed_events_do_not_affect_any_check() {
     let filtered = leak(tank::builtin_registry());
     let unfiltered = leak(unfiltered_checks_registry());

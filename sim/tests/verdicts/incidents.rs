@@ -93,6 +93,7 @@ fn incidents_are_found_by_keywords_and_metrics() {
 /// `judge` reaches the same verdict from the saved history as the run's own check, with and without
 /// an injected bug.
 #[test]
+#[ignore = "slow tier"]
 fn saved_history_gets_the_same_verdict_as_its_run() {
     let file = scratch_dir("kept_history").join("history.edn").display().to_string();
     let mut verdicts = BTreeSet::new();

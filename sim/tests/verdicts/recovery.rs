@@ -69,6 +69,7 @@ const CALM: &str = "--calm --seed 0 --duration 1s";
 const WITHOUT_REPLAYS: &str = "--format json";
 
 #[test]
+#[ignore = "slow tier"]
 fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
     let dir = project("broken");
     let one_host = [
@@ -109,6 +110,7 @@ fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn healthy_and_slow_services_pass_a_storm() {
     let dir = project("healthy");
     dir.storm(None, "--duration 2s --seeds 0..6", "healthy")
@@ -125,6 +127,7 @@ fn healthy_and_slow_services_pass_a_storm() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn more_time_is_advised_only_if_it_helps() {
     let dir = project("advice");
     for style in [None, Some("short")] {
@@ -145,6 +148,7 @@ fn more_time_is_advised_only_if_it_helps() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn an_outage_is_a_liveness_failure_and_a_loss_is_a_safety_failure() {
     let dir = project("classes");
     for extra in ["", "--set check.service_recovers=off"] {
@@ -164,6 +168,7 @@ fn an_outage_is_a_liveness_failure_and_a_loss_is_a_safety_failure() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn the_final_fault_follows_the_last_write_after_50_ms() {
     let dir = project("timing");
     for style in ["short", "steady"] {
@@ -188,6 +193,7 @@ fn the_final_fault_follows_the_last_write_after_50_ms() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_client_without_more_writes_differs_from_one_that_hides_errors() {
     let dir = project("idle");
     let tables = format!("{CRASH}[check]\nalways = ['linearizable']\nservice_recovers = true\n");
@@ -200,6 +206,7 @@ fn a_client_without_more_writes_differs_from_one_that_hides_errors() {
 const CANNOT_RESTART: &str = "a second start of the command on c1 fails even without faults";
 
 #[test]
+#[ignore = "slow tier"]
 fn a_client_that_cannot_start_twice_is_the_fault_of_the_test() {
     let dir = project("once");
     let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
@@ -253,6 +260,7 @@ fn a_broken_service_fails_with_a_client_that_cannot_start_twice() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_scenario_without_checks_gets_a_warning() {
     let dir = project("warning");
     dir.run_service("read_only_after_crash", "steady", CRASH, "").assert_exit_and_phrases(
@@ -265,6 +273,7 @@ fn a_scenario_without_checks_gets_a_warning() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_client_that_stays_blocked_is_a_warning_and_fails_requests_succeed() {
     let dir = project("blocked");
     // The server loses power between a request and its reply, so the client gets no reset.
@@ -286,6 +295,7 @@ fn a_client_that_stays_blocked_is_a_warning_and_fails_requests_succeed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn goodput_that_never_returns_fails_without_a_baseline() {
     let dir = project("goodput");
     let tables = format!("{CRASH}[check]\neventually = ['goodput_back(80%)']\n");
@@ -296,6 +306,7 @@ fn goodput_that_never_returns_fails_without_a_baseline() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_sweep_does_not_resume_after_a_script_has_changed() {
     let cases = [
         ("final", "[check]\nfinal_command = './script'\n"),
@@ -323,6 +334,7 @@ fn a_sweep_does_not_resume_after_a_script_has_changed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_final_command_and_a_log_pattern_can_fail() {
     let dir = project("plain");
     dir.write_file(
@@ -365,6 +377,7 @@ fn a_final_command_and_a_log_pattern_can_fail() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn hosts_that_do_not_replicate_are_named_and_fail_with_spread_clients() {
     let dir = project("spread");
     dir.storm(None, &format!("{CALM} --hosts 3"), "healthy")
@@ -380,6 +393,7 @@ fn hosts_that_do_not_replicate_are_named_and_fail_with_spread_clients() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_key_may_have_an_initial_value_but_not_return_to_it() {
     let dir = project("initial");
     dir.storm(Some("stock"), CALM, "healthy").assert_exit_and_phrases(0, &[]);
@@ -393,6 +407,7 @@ fn a_key_may_have_an_initial_value_but_not_return_to_it() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn only_a_value_that_is_there_without_faults_is_initial() {
     let dir = project("junk");
     let tables = format!("{CRASH}[check]\nalways = ['linearizable']\n");
@@ -402,6 +417,7 @@ fn only_a_value_that_is_there_without_faults_is_initial() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn new_clients_do_not_mask_a_loss() {
     let dir = project("masking");
     let checks =
@@ -418,6 +434,7 @@ fn new_clients_do_not_mask_a_loss() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_failure_that_the_server_reports_is_not_service() {
     let dir = project("errors");
     let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
@@ -456,4 +473,14 @@ fn consumers_and_clients_that_cannot_restart_pass_on_a_correct_server() {
         arguments.extend(options.split(' ').chain(server.split(' ')));
         dir.run_with_arguments(&arguments).assert_exit_and_phrases(0, &[phrase]);
     }
+}
+
+#[test]
+fn a_service_that_stays_read_only_after_a_crash_fails() {
+    let dir = project("short");
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    let options = format!("--set duration=1300ms within=200ms settle=300ms {WITHOUT_REPLAYS}");
+    dir.run_service("healthy", "short", &tables, &options).assert_exit_and_phrases(0, &[]);
+    dir.run_service("read_only_after_crash", "short", &tables, &options)
+        .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
 }

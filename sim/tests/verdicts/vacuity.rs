@@ -125,6 +125,7 @@ fn check_with_nothing_to_check_is_vacuous() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn rows_that_are_never_read_back_are_vacuous() {
     let grid = "[cluster]\nnode = 'grid'\nhosts = 3\n\
                 [[workload]]\nkind = 'data_streamer'\npage = 100\nrows = 2000\n";

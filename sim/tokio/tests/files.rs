@@ -104,6 +104,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::with_cases(100) })]
 
     #[test]
+    #[ignore = "slow tier"]
     fn files_behave_like_real_ones(steps in prop::collection::vec(step(), 1..120)) {
         assert_same_as_real("random", steps.leak());
     }

@@ -11,6 +11,7 @@ use crate::register::{Bug, client, read, server, write};
 use crate::support::{assert_fails, ms};
 
 #[test]
+#[ignore = "slow tier"]
 fn correct_server_passes() {
     server(Bug::None).clients(2, client).run();
 }
@@ -30,6 +31,7 @@ fn stale_read_is_found_unless_it_is_allowed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn stuck_server_is_found() {
     for bug in [Bug::LeftoverFile, Bug::LeakedLock] {
         assert_fails(
@@ -40,12 +42,14 @@ fn stuck_server_is_found() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn client_that_ignores_errors_does_not_hide_a_stuck_server() {
     let sim = server(Bug::LeftoverFile).client(|it| async { client(it).await.or(Ok(())) });
     assert_fails(sim, &["service_recovers"]);
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn added_fault_is_injected() {
     let sim = || server(Bug::LeftoverFile).client(client).without_default_faults().seeds(0..3);
     sim().run();
@@ -54,6 +58,7 @@ fn added_fault_is_injected() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn client_that_overwrites_before_it_reads_back_is_a_mistake() {
     let sim = server(Bug::NoDirectorySync).without_default_faults().client(|client| async move {
         let mut stream = TcpStream::connect("server:7000").await?;
@@ -130,6 +135,7 @@ fn setup_runs_before_the_clients_and_must_succeed() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn script_and_clients_can_be_mixed() {
     let sim = |bug| {
         let sim = server(bug).client(client).set("check.final_fault", "none");

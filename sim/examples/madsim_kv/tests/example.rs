@@ -19,6 +19,7 @@ fn run_example_json(line: &str) -> (Option<i32>, Vec<Value>) {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn no_put_is_lost_under_crashes_and_pauses() {
     let (code, lines) = run_example_json("sweep shard_swarm --seeds 0..100");
     let summary = &lines.last().unwrap()["summary"];
@@ -31,12 +32,14 @@ fn no_put_is_lost_under_crashes_and_pauses() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn runs_are_deterministic() {
     let (code, lines) = run_example_json("verify shard_swarm --seeds 0..20");
     assert_eq!(code, Some(0), "{lines:?}");
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn an_early_acknowledgement_is_caught() {
     let (code, lines) =
         run_example_json("sweep shard_swarm --seeds 0..40 --plant ack_before_fsync");

@@ -105,6 +105,7 @@ fn some_seed_names_the_missing_fsync() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_split_brain_is_not_blamed_on_a_power_loss() {
     let reports = (0..60).map(|seed| report_of(&format!("--seed {seed} --mute one_primary")));
     let failed: Vec<String> = reports.filter(|report| report.contains("FAIL")).collect();
@@ -114,6 +115,7 @@ fn a_split_brain_is_not_blamed_on_a_power_loss() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn every_crash_model_finds_the_missing_fsync_and_nothing_else() {
     for model in ["ext4", "btrfs", "posix"] {
         let line = format!("crash pair_swarm --set alone=no --crash-model {model} --limit 20");
@@ -127,6 +129,7 @@ fn every_crash_model_finds_the_missing_fsync_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn sweep_fails_without_the_fix_and_passes_with_it() {
     let sweep = |set: &str| {
         let dir = scratch_dir(if set.is_empty() { "swarm-yes" } else { "swarm-no" });

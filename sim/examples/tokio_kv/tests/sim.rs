@@ -23,6 +23,7 @@ pub fn sim() -> Sim {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn survives_faults() {
     sim().run();
 }

@@ -168,6 +168,7 @@ fn brute_force_durable(ops: &[KvOp], before: &[Vec<bool>]) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn verdicts_equal_those_of_brute_force() {
     let mut decided_by_edges = 0;
     for seed in 0..30_000 {
@@ -262,6 +263,7 @@ fn chained_history(count: usize, total: usize, buffered: bool, mixed: bool) -> V
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn long_chains_are_decided_within_a_small_budget() {
     const SEARCH_BUDGET: u64 = 20_000_000;
     let mut wrong = Vec::new();

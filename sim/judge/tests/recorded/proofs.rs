@@ -81,6 +81,7 @@ fn history_with_late_anomaly(spec: SequentialSpec, seed: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn explanations_are_proofs() {
     let more_specs = [(Model::CasRegister, CAS_REGISTER_SPEC), (Model::Log, LOG_SPEC)];
     for (model, spec) in MODEL_SPECS.into_iter().chain(more_specs) {

@@ -332,6 +332,7 @@ proptest! {
 
     /// Noise that a seed adds to both cells does not widen the interval of their difference.
     #[test]
+    #[ignore = "slow tier"]
     fn pairing_cancels_shared_noise(noise in prop::collection::vec(0u32..1_000, 6..40)) {
         let pair = |(i, n): (u32, &u32)| (f64::from(*n), f64::from(n + 7 + i % 2));
         let pairs: Vec<(f64, f64)> = (0..).zip(&noise).map(pair).collect();

@@ -123,6 +123,7 @@ fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(),
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn simulated_backend_passes_the_conformance_suite() {
     let broken: Vec<String> = CASES
         .iter()

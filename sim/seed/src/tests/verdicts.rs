@@ -20,6 +20,7 @@ const BASE_SCENARIO: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode
                     [[workload]]\nkind = \"waits\"\n";
 
 #[test]
+#[ignore = "slow tier"]
 fn self_waking_task_is_a_livelock() {
     let node = |host: host::Host, _| async move {
         let thread = host.thread("main");

@@ -91,6 +91,7 @@ fn has_all_fault_ids(case: &ShrinkCase, all: &BTreeSet<u64>) -> bool {
 
 proptest! {
     #[test]
+    #[ignore = "slow tier"]
     fn only_necessary_parts_remain_at_any_concurrency(
         needs in prop::collection::btree_set(0u64..30, 0..6),
         chosen in prop::collection::btree_set(0u64..200, 0..9),
@@ -107,6 +108,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow tier"]
     fn result_still_fails_for_any_budget(runs_max in 0usize..300) {
         let needs = BTreeSet::from([3, 9]);
         let ops = BTreeSet::from([(5, 5), (0, 70)]);

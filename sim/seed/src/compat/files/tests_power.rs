@@ -21,6 +21,7 @@ fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
 
 proptest! {
     #[test]
+    #[ignore = "slow tier"]
     fn recorded_power_loss_replays_exactly(
         ops in prop::collection::vec(file_op_strategy(), 0..50), seed in any::<u64>(),
     ) {
