@@ -168,7 +168,7 @@ fn count_accepted_files(scratch: &str, is_selected: impl Fn(&str) -> bool) -> us
     file_count
 }
 
-/// The picture's comment has the command of the run that it shows, and its violation with the times.
+/// The picture's comment has the command of the run that it shows, and its violation.
 #[test]
 fn readme_picture_shows_the_run_of_its_command() {
     let readme = fs::read_to_string(project_root().join("README.md")).unwrap();
