@@ -23,7 +23,6 @@ pub fn sim() -> Sim {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn survives_faults() {
     sim().run();
 }
