@@ -133,24 +133,11 @@ fn first_scenario_of_the_manual_injects_two_faults() {
 /// Every complete scenario, study and plan in the manual is valid.
 #[test]
 fn files_in_the_manual_are_accepted() {
-    assert!(count_accepted_files("manual_files", |block| !block.contains(PROGRAM_KEY)) >= 4);
-}
-
-#[test]
-#[ignore = "slow tier: needs the manual's servers"]
-fn scenarios_of_servers_in_the_manual_are_accepted() {
-    assert!(count_accepted_files("manual_servers", |block| block.contains(PROGRAM_KEY)) >= 1);
-}
-
-const PROGRAM_KEY: &str = "\nprogram = [\"";
-
-fn count_accepted_files(scratch: &str, is_selected: impl Fn(&str) -> bool) -> usize {
-    let directory = scratch_dir(scratch);
-    let path = directory.join("mine.toml").display().to_string();
-    let out = directory.join("study").display().to_string();
+    let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
+    let out = scratch_dir("manual_study").display().to_string();
     let mut file_count = 0;
     for (name, page) in pages::read_doc_pages(project_root()) {
-        for block in pages::code_blocks(&page, "toml").into_iter().filter(|it| is_selected(it)) {
+        for block in pages::code_blocks(&page, "toml") {
             let command: &[&str] = match block {
                 plan if plan.starts_with("[plan]") => &["run", "leader_crash", "--plan", &path],
                 part if !part.starts_with("title = ") => continue,
@@ -165,7 +152,7 @@ fn count_accepted_files(scratch: &str, is_selected: impl Fn(&str) -> bool) -> us
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }
-    file_count
+    assert!(file_count >= 5, "{file_count} files");
 }
 
 /// The picture's comment has the command of the run that it shows, and its violation.
