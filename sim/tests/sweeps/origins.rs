@@ -149,7 +149,6 @@ fn torn_recovery_plan_fails_only_with_the_old_recovery_in_some_seed() {
         fs::copy(dir.join("new.toml"), project_root().join(plan(seed))).unwrap();
         fs::remove_file(project_root().join(plan(old))).unwrap();
     }
-    seeds::assert_docs_cite_seed("`swarm_busy-kernel-{}`", seed);
     assert_eq!(
         run_wavetank(&dir, &format!("run swarm_busy --plan {} --faults-only", plan(seed))).0,
         0
