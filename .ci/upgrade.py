@@ -275,7 +275,9 @@ def can_run(words: list[str]) -> bool:
     """Whether the command needs nothing but built-in files and packaged servers."""
     inputs = [word for before, word in zip(["", *words], words, strict=False) if before not in OUTPUT_FLAGS]
     files = [word for word in inputs if word.endswith(".toml") or word.startswith("./") or "=/" in word]
-    return REAL_WORLD_WORDS.isdisjoint(words) and not files
+    # This suite runs the etcd on the user's PATH. `.ci/suites` tests it with one of its own.
+    needs_etcd = words[1:2] == ["etcd"]
+    return REAL_WORLD_WORDS.isdisjoint(words) and not files and not needs_etcd
 
 
 def parse_command(release: Release, words: list[str]) -> Result:
