@@ -41,8 +41,11 @@ fn a_failure_shrinks_to_a_plan_that_replays() {
 #[test]
 fn a_failure_is_explained() {
     let (dir, seed) = failing_scenario("explain");
-    dir.run_wavetank(&format!("run s.toml --seed {seed} --why --report run.html"))
-        .assert_exit_and_phrases(1, &["is missing", "sync_lies", "power_loss"]);
+    let output = dir.run_wavetank(&format!("run s.toml --seed {seed} --why --report run.html"));
+    output.assert_exit_and_phrases(1, &["is missing", "sync_lies", "power_loss"]);
+    let (_, why) = output.raw_text.split_once("\nwhy\n").expect("a section `why`");
+    // At the violation itself, every branch has failed.
+    assert!(why.contains("acked_durable is violated at") && why.contains("20 of 20"), "{why}");
     assert!(fs::read_to_string(dir.0.join("run.html")).unwrap().contains("is missing"));
     dir.run_wavetank(&format!("cause s.toml --seed {seed} --branches 8 --rungs 4 --rounds 1"))
         .assert_exit_and_phrases(0, &["acked_durable"]);

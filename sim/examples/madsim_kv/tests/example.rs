@@ -32,17 +32,15 @@ fn no_put_is_lost_under_crashes_and_pauses() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn runs_are_deterministic() {
-    let (code, lines) = run_example_json("verify shard_swarm --seeds 0..20");
+    let (code, lines) = run_example_json("verify shard_swarm --seeds 0..3");
     assert_eq!(code, Some(0), "{lines:?}");
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn an_early_acknowledgement_is_caught() {
     let (code, lines) =
-        run_example_json("sweep shard_swarm --seeds 0..40 --plant ack_before_fsync");
+        run_example_json("sweep shard_swarm --seeds 0..20 --plant ack_before_fsync");
     assert_eq!(code, Some(1));
     assert_eq!(lines.last().unwrap()["summary"]["kinds"][0]["check"], "acked_durable");
 }

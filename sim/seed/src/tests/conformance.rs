@@ -123,11 +123,20 @@ fn run_conformance_case(case: &'static ConformanceCase, seed: u64) -> Result<(),
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn simulated_backend_passes_the_conformance_suite() {
+    assert_conforms(0..1);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn simulated_backend_passes_the_conformance_suite_in_more_seeds() {
+    assert_conforms(1..5);
+}
+
+fn assert_conforms(seeds: std::ops::Range<u64>) {
     let broken: Vec<String> = CASES
         .iter()
-        .flat_map(|case| (0..5).map(move |seed| (case, seed)))
+        .flat_map(|case| seeds.clone().map(move |seed| (case, seed)))
         .filter_map(|(case, seed)| {
             let why = run_conformance_case(case, seed).err()?;
             Some(format!("{} (seed {seed}): {why}", case.name))
