@@ -10,6 +10,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use host::real::{ListenerLimits, Machine, MachineBuilder};
+use host::tcp::{Keepalive, TcpSetting};
 use host::{Addr, Chunks, DeliveryMode, Host, IoClass, OpenMode};
 
 use crate::bench;
@@ -263,6 +264,31 @@ fn full_listener_does_not_block_outgoing_connections() {
     });
     assert_eq!(sent, Some(true));
     assert_eq!(frames.recv_timeout(Duration::from_secs(20)), Ok((20, 11)));
+}
+
+#[test]
+fn keepalive_starts_the_timer_of_the_kernel() {
+    let (machine, _root) = start_machine("keepalive");
+    let host = machine.host();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer = listener.local_addr().unwrap();
+    // In `/proc/net/tcp`, the sixth column starts with the pending timer, and 02 is keepalive's.
+    let pending_timer = move || {
+        let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let mut rows = table.lines().map(|row| row.split_whitespace().collect::<Vec<_>>());
+        let peer = format!("0100007F:{:04X}", peer.port());
+        rows.find(|row| (row[2], row[3]) == (&peer, "01")).unwrap()[5][..2].to_string()
+    };
+    let net = host.net();
+    let timers = run_on_host(&host, async move {
+        let (addr, timeout) = (Addr(peer.to_string()), Duration::from_secs(20));
+        let conn = net.dial(&addr, timeout, DeliveryMode::Stream).await.unwrap();
+        [Some(Keepalive::new(timeout, timeout, 3)), None].map(|timing| {
+            conn.tcp_socket().set(TcpSetting::Keepalive(timing));
+            pending_timer()
+        })
+    });
+    assert_eq!(timers.unwrap(), ["02", "00"]);
 }
 
 #[test]
