@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 use broker::event::BrokerEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 
@@ -103,24 +104,20 @@ impl BrokerMetrics {
         if !self.has_brokers {
             return Vec::new();
         }
-        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric("backpressure_refusals", self.backpressure_refusals, MetricUnit::Count),
-            metric("waits_expired", self.replica_wait_timeouts, MetricUnit::Count),
-            metric("index_lock_busy", self.index_lock_busy_count, MetricUnit::Count),
+            metric::count("backpressure_refusals", self.backpressure_refusals),
+            metric::count("waits_expired", self.replica_wait_timeouts),
+            metric::count("index_lock_busy", self.index_lock_busy_count),
         ];
         let wanted = [("watermark_note_p50", 500), ("watermark_note_p99", 990)];
         out.extend(quantile_metrics(&self.watermark_wait_times, &wanted));
         let spawns = self
             .load_time_and_task_spawns
             .map(|(lasted, spawned)| milli_rate_per_second(spawned, lasted));
-        out.extend(spawns.map(|value| metric("spawns_per_second", value, MetricUnit::Rate)));
+        out.extend(spawns.map(|value| metric::rate("spawns_per_second", value)));
+        out.extend(self.max_recovery_time.map(|value| metric::time("recovery_time", value)));
         out.extend(
-            self.max_recovery_time.map(|value| metric("recovery_time", value, MetricUnit::Time)),
-        );
-        out.extend(
-            self.max_boot_batches_read
-                .map(|value| metric("recovery_batches", value, MetricUnit::Count)),
+            self.max_boot_batches_read.map(|value| metric::count("recovery_batches", value)),
         );
         if self.booting_brokers.values().any(|boot| !boot.is_first_boot) {
             out.push(cut_off_metric("recovery_cut_off", true));

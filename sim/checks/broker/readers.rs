@@ -7,11 +7,12 @@
 use std::sync::Arc;
 
 use broker::event::GroupEvent;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::PerPartition;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consumer groups: generations; records_consumed; records_doubled (records processed \
@@ -91,17 +92,15 @@ impl Check for ConsumerGroupMetrics {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        let all = [
-            ("generations", self.generation_count),
-            ("records_consumed", self.records_consumed),
-            ("records_doubled", self.records_reprocessed),
-            ("commits_refused", self.commits_refused),
-        ];
-        let reported = if self.generation_count > 0 { &all[..] } else { &[] };
-        reported
-            .iter()
-            .map(|(name, value)| Measure { name, value: *value, unit: MetricUnit::Count })
-            .collect()
+        if self.generation_count == 0 {
+            return Vec::new();
+        }
+        vec![
+            metric::count("generations", self.generation_count),
+            metric::count("records_consumed", self.records_consumed),
+            metric::count("records_doubled", self.records_reprocessed),
+            metric::count("commits_refused", self.commits_refused),
+        ]
     }
 }
 

@@ -9,12 +9,13 @@
 
 use broker::event::{ProducerBacklogEvent, RecordEvent};
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::flow::InFlightTracker;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::statistics::milli_rate_per_second;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -67,24 +68,19 @@ fn producer_metrics(tracker: &InFlightTracker, submitted: u64, now: Time) -> Vec
     sorted.sort_unstable();
     let acked = tracker.records_acked;
     let failed = tracker.records_failed;
-    let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
-        metric("records_acked", acked, MetricUnit::Count),
-        metric("records_failed", failed, MetricUnit::Count),
-        metric("records_unfinished", submitted.saturating_sub(acked + failed), MetricUnit::Count),
-        metric(
-            "record_rate",
-            milli_rate_per_second(acked, tracker.load_duration(now)),
-            MetricUnit::Rate,
-        ),
+        metric::count("records_acked", acked),
+        metric::count("records_failed", failed),
+        metric::count("records_unfinished", submitted.saturating_sub(acked + failed)),
+        metric::rate("record_rate", milli_rate_per_second(acked, tracker.load_duration(now))),
     ];
     for (name, per_mille) in [("record_p50", 500), ("record_p99", 990), ("record_max", 1000)] {
         let value = weighted_quantile(&sorted, per_mille);
-        out.extend(value.map(|value| metric(name, value, MetricUnit::Time)));
+        out.extend(value.map(|value| metric::time(name, value)));
     }
     let latency: u128 = sorted.iter().map(|(ns, n)| u128::from(*ns) * u128::from(*n)).sum();
     let mean = latency.checked_div(u128::from(acked)).and_then(|ns| u64::try_from(ns).ok());
-    out.extend(mean.map(|value| metric("record_mean", value, MetricUnit::Time)));
+    out.extend(mean.map(|value| metric::time("record_mean", value)));
     let completed = u128::from(acked) + u128::from(failed);
     let ratios = [
         ("batch_records_mean", ratio_per_mille(u128::from(acked), sorted.len() as u128)),
@@ -95,11 +91,9 @@ fn producer_metrics(tracker: &InFlightTracker, submitted: u64, now: Time) -> Vec
         ("thread_idle", tracker.idle_permille(now)),
         ("failed_share", ratio_per_mille(u128::from(failed), completed)),
     ];
-    out.extend(
-        ratios.into_iter().filter_map(|(name, v)| v.map(|v| metric(name, v, MetricUnit::Ratio))),
-    );
+    out.extend(ratios.into_iter().filter_map(|(name, v)| v.map(|v| metric::ratio(name, v))));
     let per_million = scaled_ratio(u128::from(failed), completed, 1_000_000);
-    out.extend(per_million.map(|value| metric("failed_per_million", value, MetricUnit::Count)));
+    out.extend(per_million.map(|value| metric::count("failed_per_million", value)));
     out
 }
 
@@ -127,8 +121,7 @@ impl Check for ProducerMetrics {
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let mut out = producer_metrics(&self.in_flight_tracker, self.records_submitted, view.now());
-        let read =
-            Measure { name: "records_read", value: self.records_read, unit: MetricUnit::Count };
+        let read = metric::count("records_read", self.records_read);
         out.extend((self.records_read > 0).then_some(read));
         out
     }

@@ -4,8 +4,10 @@
 //! other metrics of the run are lower bounds.
 
 use seed::Time;
-use seed::check::{Measure, MetricUnit, ObservedEvent};
+use seed::check::{Measure, ObservedEvent};
 use seed::event::KernelEvent;
+
+use super::metric;
 
 /// A fault or an outage that begins within this time of the end of the load belongs to the phases
 /// after it. Scenarios use this to measure a failover separately from the load.
@@ -18,7 +20,7 @@ const ROUTINE_STALLS_MIN: usize = 3;
 
 /// Returns a metric that is 1 if `is_cut_off`, and 0 otherwise.
 pub(crate) fn cut_off_metric(name: &'static str, is_cut_off: bool) -> Measure {
-    Measure { name, value: u64::from(is_cut_off), unit: MetricUnit::Count }
+    metric::count(name, u64::from(is_cut_off))
 }
 
 /// The waits of one kind that have ended.

@@ -6,6 +6,7 @@ pub(crate) mod cut_off;
 pub(crate) mod entry;
 pub(crate) mod evidence;
 pub(crate) mod masking;
+pub(crate) mod metric;
 #[cfg(feature = "elections")]
 pub(crate) mod node;
 pub(crate) mod operation;

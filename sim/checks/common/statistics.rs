@@ -2,21 +2,19 @@
 
 use host::statistics::quantile;
 use seed::Time;
-use seed::check::{Measure, MetricUnit};
+use seed::check::Measure;
+
+use super::metric;
 
 /// Returns one metric for each (name, per mille) in `wanted`, or none if there are no samples.
 /// `samples` need not be sorted.
 pub(crate) fn quantile_metrics(samples: &[Time], wanted: &[(&'static str, usize)]) -> Vec<Measure> {
     let mut sorted = samples.to_vec();
     sorted.sort_unstable();
-    let metric = |(name, per_mille): &(&'static str, usize)| {
-        quantile(&sorted, *per_mille as u64 * 1000).map(|&value| Measure {
-            name,
-            value,
-            unit: MetricUnit::Time,
-        })
+    let measure = |&(name, per_mille): &(&'static str, usize)| {
+        quantile(&sorted, per_mille as u64 * 1000).map(|&value| metric::time(name, value))
     };
-    wanted.iter().filter_map(metric).collect()
+    wanted.iter().filter_map(measure).collect()
 }
 
 /// Returns the rate of `count` events in `span` nanoseconds, in thousandths per second.

@@ -10,10 +10,11 @@
 
 use grid::event::GridEvent;
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures health: 3 (excellent), 2 (good) or 1 (poor), by the rules of the report \
@@ -88,7 +89,7 @@ impl Check for GridHealthMetrics {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        let grade = Measure { name: "health", value: self.grade(), unit: MetricUnit::Count };
+        let grade = metric::count("health", self.grade());
         if self.has_grid_events { vec![grade] } else { Vec::new() }
     }
 }

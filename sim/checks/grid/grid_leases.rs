@@ -8,10 +8,11 @@ use grid::event::{GridEvent, Severity, logger_and_severity};
 use host::Event;
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the grid's leases: lease_failures, lease_slow, lease_update_max, leases_expired, \
@@ -60,20 +61,15 @@ impl GridLeaseMetrics {
     }
 
     fn metrics(&self) -> Vec<Measure> {
-        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
-            count("lease_failures", self.failed_updates),
-            count("lease_slow", self.slow_updates),
-            Measure {
-                name: "lease_update_max",
-                value: self.longest_update_ns,
-                unit: MetricUnit::Time,
-            },
-            count("leases_expired", self.expired_leases),
-            count("primary_changes", self.primary_changes),
-            count("peers_unavailable", self.peers_unavailable_warnings),
-            count("appends_repeated", self.append_resend_warnings),
-            count("warnings", self.warnings),
+            metric::count("lease_failures", self.failed_updates),
+            metric::count("lease_slow", self.slow_updates),
+            metric::time("lease_update_max", self.longest_update_ns),
+            metric::count("leases_expired", self.expired_leases),
+            metric::count("primary_changes", self.primary_changes),
+            metric::count("peers_unavailable", self.peers_unavailable_warnings),
+            metric::count("appends_repeated", self.append_resend_warnings),
+            metric::count("warnings", self.warnings),
         ]
     }
 }

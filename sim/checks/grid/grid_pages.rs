@@ -13,6 +13,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -78,10 +79,9 @@ impl PageMemoryMetrics {
     }
 
     fn metrics(&self) -> Vec<Measure> {
-        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric("page_replacements", self.page_replacement_starts, MetricUnit::Count),
-            metric("throttlings", self.throttlings, MetricUnit::Count),
+            metric::count("page_replacements", self.page_replacement_starts),
+            metric::count("throttlings", self.throttlings),
         ];
         let mut range = |names: [&'static str; 2], unit, values: &mut dyn Iterator<Item = u64>| {
             let all: Vec<u64> = values.collect();
@@ -104,15 +104,11 @@ impl PageMemoryMetrics {
             .clone()
             .fold((0, 0), |(s, t), d| (s + d.fsync_duration_ns, t + d.total_duration_ns));
         if let Some(longest) = done.map(|d| d.total_duration_ns).max() {
-            out.push(metric("checkpoint_max", longest, MetricUnit::Time));
+            out.push(metric::time("checkpoint_max", longest));
             let slowest =
                 self.nodes.values().map(|n| n.longest_checkpoint).min().unwrap_or_default();
-            out.push(metric("checkpoint_slowest_min", slowest, MetricUnit::Time));
-            out.push(metric(
-                "checkpoint_sync_share",
-                sync * 1_000 / total.max(1),
-                MetricUnit::Ratio,
-            ));
+            out.push(metric::time("checkpoint_slowest_min", slowest));
+            out.push(metric::ratio("checkpoint_sync_share", sync * 1_000 / total.max(1)));
         }
         out
     }

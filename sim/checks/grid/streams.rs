@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 
 use grid::stream::TableLoaderEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::phase::starts_phase;
 use crate::common::statistics::milli_rate_per_second;
 
@@ -77,36 +78,23 @@ impl StreamerMetrics {
     }
 
     fn metrics(&self) -> Vec<Measure> {
-        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = vec![
-            metric(
-                "stream_in_flight_max",
-                self.rows_in_flight_max * self.bytes_per_row,
-                MetricUnit::Bytes,
-            ),
-            metric("batches_failed", self.batches_failed, MetricUnit::Count),
-            metric("batches_repeated", self.batch_retries, MetricUnit::Count),
-            metric("rows_acked", self.rows_acked, MetricUnit::Count),
-            metric(
-                "rows_unacked",
-                self.rows_batched.saturating_sub(self.rows_acked),
-                MetricUnit::Count,
-            ),
+            metric::bytes("stream_in_flight_max", self.rows_in_flight_max * self.bytes_per_row),
+            metric::count("batches_failed", self.batches_failed),
+            metric::count("batches_repeated", self.batch_retries),
+            metric::count("rows_acked", self.rows_acked),
+            metric::count("rows_unacked", self.rows_batched.saturating_sub(self.rows_acked)),
         ];
+        out.extend(self.completions_cv().map(|value| metric::ratio("completions_cv", value)));
         out.extend(
-            self.completions_cv().map(|value| metric("completions_cv", value, MetricUnit::Ratio)),
-        );
-        out.extend(
-            self.stream_ended_at
-                .map(|at| metric("stream_time", at - self.load_began_at, MetricUnit::Time)),
+            self.stream_ended_at.map(|at| metric::time("stream_time", at - self.load_began_at)),
         );
         if let Some((at, rows)) = self.load_end_and_rows {
-            out.push(metric("load_time", at - self.load_began_at, MetricUnit::Time));
-            out.push(metric("rows_loaded", rows, MetricUnit::Count));
-            out.push(metric(
+            out.push(metric::time("load_time", at - self.load_began_at));
+            out.push(metric::count("rows_loaded", rows));
+            out.push(metric::rate(
                 "row_rate",
                 milli_rate_per_second(rows, at - self.load_began_at),
-                MetricUnit::Rate,
             ));
         } else {
             out.push(cut_off_metric("load_cut_off", true));

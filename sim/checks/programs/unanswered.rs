@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 
 use events::ProgramEvent;
-use seed::check::{Check, CheckView, Conclusion, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Conclusion, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "counts the unsupported syscalls that programs make; a run with one cannot pass",
@@ -47,7 +48,7 @@ impl Check for UnsupportedSyscalls {
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         match self.syscall_program_pairs.len() as u64 {
             0 => Vec::new(),
-            value => vec![Measure { name: "calls_unanswered", value, unit: MetricUnit::Count }],
+            value => vec![metric::count("calls_unanswered", value)],
         }
     }
 }

@@ -15,12 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -151,19 +152,14 @@ impl Check for ElectionTimes {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        let Some(ElectionMeasurement {
-            time_to_win: won,
-            time_to_first_follower: heard,
-            terms_without_winner: split,
-        }) = self.result
-        else {
+        let Some(result) = self.result else {
             let has_begun = self.has_leader_failed || !self.winner_by_term.is_empty();
             return Vec::from_iter(has_begun.then(|| cut_off_metric("election_cut_off", true)));
         };
-        let time = |name, value| Measure { name, value, unit: MetricUnit::Time };
-        let heard = heard.map(|heard| time("election_heard", heard));
-        let split = Measure { name: "elections_split", value: split, unit: MetricUnit::Count };
-        [Some(time("election_won", won)), heard, Some(split)].into_iter().flatten().collect()
+        let mut out = vec![metric::time("election_won", result.time_to_win)];
+        out.extend(result.time_to_first_follower.map(|time| metric::time("election_heard", time)));
+        out.push(metric::count("elections_split", result.terms_without_winner));
+        out
     }
 }
 

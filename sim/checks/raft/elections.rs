@@ -28,12 +28,13 @@ use events::RoleEvent;
 #[cfg(feature = "raft")]
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::node::termination_cause;
 #[cfg(feature = "raft")]
 use crate::raft::configs::MembershipTracker;
@@ -437,15 +438,13 @@ impl Check for ElectionMetrics {
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let (total, longest) = self.leaderless_gaps.total_and_longest(view.now());
-        let count = |name, value| Measure { name, value, unit: MetricUnit::Count };
-        let time = |name, value| Measure { name, value, unit: MetricUnit::Time };
         vec![
-            count("needless_elections", self.needless_elections),
-            count("elections", self.terms_started),
-            count("reelections", self.terms_after_first_leader),
-            count("leader_changes", self.leader_changes),
-            time("no_leader_total", total),
-            time("no_leader_max", longest),
+            metric::count("needless_elections", self.needless_elections),
+            metric::count("elections", self.terms_started),
+            metric::count("reelections", self.terms_after_first_leader),
+            metric::count("leader_changes", self.leader_changes),
+            metric::time("no_leader_total", total),
+            metric::time("no_leader_max", longest),
             cut_off_metric(
                 "no_leader_cut_off",
                 self.is_cut_off_by_heal || self.leaderless_gaps.is_open(),

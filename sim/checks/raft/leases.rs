@@ -15,12 +15,13 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::phase::starts_phase;
 use crate::raft::elections::AbsenceTracker;
 use crate::raft::group::GRID_GROUP_ID_BASE;
@@ -120,11 +121,10 @@ impl LeaseGapMetrics {
         }
         let (longest, total) =
             self.longest_and_total_at_heal.unwrap_or_else(|| self.longest_and_total(now));
-        let metric = |name, value, unit| Measure { name, value, unit };
         vec![
-            metric("lease_gap_max", longest, MetricUnit::Time),
-            metric("lease_gap_total", total, MetricUnit::Time),
-            metric("lease_reads", self.lease_reads, MetricUnit::Count),
+            metric::time("lease_gap_max", longest),
+            metric::time("lease_gap_total", total),
+            metric::count("lease_reads", self.lease_reads),
             cut_off_metric("lease_gap_cut_off", self.is_cut_off),
         ]
     }

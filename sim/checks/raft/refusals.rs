@@ -4,10 +4,11 @@
 //! not counted; their sender emits an event for them.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
@@ -45,11 +46,10 @@ impl Check for RaftFailureMetrics {
     }
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
-        let metric = |name, value| Measure { name, value, unit: MetricUnit::Count };
         vec![
-            metric("bodies_refused", self.oversized_requests),
-            metric("snapshots_failed", self.snapshots_failed),
-            metric("restores_failed", self.restores_failed),
+            metric::count("bodies_refused", self.oversized_requests),
+            metric::count("snapshots_failed", self.snapshots_failed),
+            metric::count("restores_failed", self.restores_failed),
         ]
     }
 }

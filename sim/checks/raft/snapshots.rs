@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::node::termination_cause;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -88,11 +89,11 @@ impl Check for SnapshotMetrics {
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let is_cut_off = self.started_at.values().any(|at| view.now() - at > self.duration_max);
         let nth = NTH_SNAPSHOT_METRIC_NAMES.into_iter().zip(&self.nth_serialize_time_max);
-        let nth = nth.map(|(name, value)| Measure { name, value: *value, unit: MetricUnit::Time });
+        let nth = nth.map(|(name, value)| metric::time(name, *value));
         let all = [
-            Measure { name: "snapshots", value: self.taken, unit: MetricUnit::Count },
-            Measure { name: "snapshot_max", value: self.duration_max, unit: MetricUnit::Time },
-            Measure { name: "snapshots_installed", value: self.installed, unit: MetricUnit::Count },
+            metric::count("snapshots", self.taken),
+            metric::time("snapshot_max", self.duration_max),
+            metric::count("snapshots_installed", self.installed),
             cut_off_metric("snapshot_cut_off", is_cut_off),
         ];
         all.into_iter().chain(nth).collect()

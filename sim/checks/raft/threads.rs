@@ -4,10 +4,11 @@
 
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
@@ -40,12 +41,8 @@ impl Check for LoopDelayMetrics {
 
     fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
         vec![
-            Measure { name: "thread_late_max", value: self.max_delay, unit: MetricUnit::Time },
-            Measure {
-                name: "thread_late_count",
-                value: self.long_delay_count,
-                unit: MetricUnit::Count,
-            },
+            metric::time("thread_late_max", self.max_delay),
+            metric::count("thread_late_count", self.long_delay_count),
         ]
     }
 }

@@ -7,11 +7,12 @@
 //! segment.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures log files and power losses: wal_segments_max and wal_bytes_max (peak files and \
@@ -47,13 +48,12 @@ impl WalMetrics {
 
     /// Returns the metrics. `bytes_at_end` is the size of the largest log at the end of the run.
     fn metrics(&self, bytes_at_end: u64) -> Vec<Measure> {
-        let metric = |name, value, unit| Measure { name, value, unit };
         vec![
-            metric("wal_segments_max", self.peak_segments, MetricUnit::Count),
-            metric("wal_bytes_max", self.peak_bytes.max(bytes_at_end), MetricUnit::Bytes),
-            metric("tails_lost", self.lossy_power_losses, MetricUnit::Count),
-            metric("lost_bytes", self.lost_bytes, MetricUnit::Bytes),
-            metric("tail_cuts", self.torn_tails_truncated, MetricUnit::Count),
+            metric::count("wal_segments_max", self.peak_segments),
+            metric::bytes("wal_bytes_max", self.peak_bytes.max(bytes_at_end)),
+            metric::count("tails_lost", self.lossy_power_losses),
+            metric::bytes("lost_bytes", self.lost_bytes),
+            metric::count("tail_cuts", self.torn_tails_truncated),
         ]
     }
 }

@@ -10,11 +10,12 @@
 //! disk.
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
@@ -73,29 +74,28 @@ impl StoreTableMetrics {
     /// Returns the metrics. The arguments are the bytes written to the table, to the log, and to
     /// the table, log and snapshots together, each as the maximum over all nodes.
     fn metrics(&self, table_written: u64, log_written: u64, written: u64) -> Vec<Measure> {
-        let metric = |name, value, unit| Measure { name, value, unit };
         let mut out = Vec::new();
         if table_written > 0 {
-            out.push(metric("table_written_bytes", table_written, MetricUnit::Bytes));
-            out.push(metric("table_bytes_max", self.peak_table_bytes, MetricUnit::Bytes));
+            out.push(metric::bytes("table_written_bytes", table_written));
+            out.push(metric::bytes("table_bytes_max", self.peak_table_bytes));
         }
-        out.push(metric("disk_used_max", self.peak_disk_bytes, MetricUnit::Bytes));
-        out.push(metric("applied_after_close", self.boots_applying_after_close, MetricUnit::Count));
+        out.push(metric::bytes("disk_used_max", self.peak_disk_bytes));
+        out.push(metric::count("applied_after_close", self.boots_applying_after_close));
         let batch = (self.batched_commands * 1000).checked_div(self.batch_count);
         if let Some(value) = batch {
-            out.push(metric("batch_mean", value, MetricUnit::Ratio));
-            out.push(metric("batches_given_up", self.batches_timed_out, MetricUnit::Count));
+            out.push(metric::ratio("batch_mean", value));
+            out.push(metric::count("batches_given_up", self.batches_timed_out));
         }
-        out.push(metric("written_bytes", written, MetricUnit::Bytes));
+        out.push(metric::bytes("written_bytes", written));
         if self.unencoded_value_bytes > 0 {
             let ratio = |of: u64, to: u64| {
                 let thousandths = (u128::from(of) * 1000).checked_div(u128::from(to));
                 thousandths.map(|value| u64::try_from(value).unwrap_or(u64::MAX))
             };
             let of_log = ratio(self.unencoded_value_bytes, log_written);
-            out.extend(of_log.map(|value| metric("log_ratio", value, MetricUnit::Ratio)));
+            out.extend(of_log.map(|value| metric::ratio("log_ratio", value)));
             let of_all = ratio(written, self.unencoded_value_bytes);
-            out.extend(of_all.map(|value| metric("write_amplification", value, MetricUnit::Ratio)));
+            out.extend(of_all.map(|value| metric::ratio("write_amplification", value)));
         }
         out
     }

@@ -13,14 +13,13 @@
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
 use seed::Time;
-use seed::check::{
-    Check, CheckView, Finding, LivenessStatus, Measure, MetricUnit, ObservedEvent, PhaseTimes,
-};
+use seed::check::{Check, CheckView, Finding, LivenessStatus, Measure, ObservedEvent, PhaseTimes};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;
+use crate::common::metric;
 
 /// The fewest acknowledgements that give a meaningful baseline.
 const MIN_BASELINE_ACKS: u64 = 20;
@@ -189,13 +188,9 @@ impl Check for GoodputRecovery {
         };
         let ratio = u64::try_from(u128::from(recovered) * 1_000 / u128::from(baseline.max(1)));
         vec![
-            Measure { name: "goodput_calm", value: baseline, unit: MetricUnit::Rate },
-            Measure { name: "goodput_end", value: recovered, unit: MetricUnit::Rate },
-            Measure {
-                name: "goodput_ratio",
-                value: ratio.unwrap_or(u64::MAX),
-                unit: MetricUnit::Ratio,
-            },
+            metric::rate("goodput_calm", baseline),
+            metric::rate("goodput_end", recovered),
+            metric::ratio("goodput_ratio", ratio.unwrap_or(u64::MAX)),
         ]
     }
 

@@ -22,12 +22,13 @@
 use std::collections::BTreeMap;
 
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 use crate::common::operation::OperationKind;
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
@@ -163,11 +164,11 @@ fn quarter_means(samples: &[Time]) -> Option<[Time; 4]> {
 fn latency_trend_metrics(samples: &[Time]) -> Vec<Measure> {
     let Some(means) = quarter_means(samples) else { return Vec::new() };
     let names = ["write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean"];
-    let time = |(name, value)| Measure { name, value, unit: MetricUnit::Time };
+    let time = |(name, value)| metric::time(name, value);
     let mut out: Vec<Measure> = names.into_iter().zip(means).map(time).collect();
     let slowdown = u128::from(means[3]) * 1000 / u128::from(means[0].max(1));
     let value = u64::try_from(slowdown).unwrap_or(u64::MAX);
-    out.push(Measure { name: "write_slowdown", value, unit: MetricUnit::Ratio });
+    out.push(metric::ratio("write_slowdown", value));
     out
 }
 
@@ -214,37 +215,24 @@ impl LatencyMetrics {
             &[("write_p50", 500), ("write_p99", 990), ("write_max", 1000)],
         );
         let write_mean = mean(&self.write_latencies);
-        out.extend(write_mean.map(|value| Measure {
-            name: "write_mean",
-            value,
-            unit: MetricUnit::Time,
-        }));
+        out.extend(write_mean.map(|value| metric::time("write_mean", value)));
         out.extend(quantile_metrics(&self.read_latencies, &[("read_p50", 500), ("read_p99", 990)]));
         out.extend(latency_trend_metrics(&self.write_latencies));
         let started_at = self.load_began_at.unwrap_or(now);
         let duration = self.load_ended_at.unwrap_or(now) - started_at;
         let completed = self.acked_ops + self.failures + self.unknown_outcomes;
         for (name, count) in [("throughput", self.acked_ops), ("request_rate", completed)] {
-            out.push(Measure {
-                name,
-                value: milli_rate_per_second(count, duration),
-                unit: MetricUnit::Rate,
-            });
+            out.push(metric::rate(name, milli_rate_per_second(count, duration)));
         }
-        let counts = [
-            ("acks", self.acked_ops),
-            ("failures", self.failures),
-            ("unknowns", self.unknown_outcomes),
-            ("unfinished", self.in_flight.len() as u64),
-            ("writes_failed", self.writes_failed_or_unknown),
-        ];
-        out.extend(counts.map(|(name, value)| Measure { name, value, unit: MetricUnit::Count }));
+        out.extend([
+            metric::count("acks", self.acked_ops),
+            metric::count("failures", self.failures),
+            metric::count("unknowns", self.unknown_outcomes),
+            metric::count("unfinished", self.in_flight.len() as u64),
+            metric::count("writes_failed", self.writes_failed_or_unknown),
+        ]);
         let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
-        out.extend(outage.map(|value| Measure {
-            name: "no_ack_max",
-            value,
-            unit: MetricUnit::Time,
-        }));
+        out.extend(outage.map(|value| metric::time("no_ack_max", value)));
         let median = |name| out.iter().find(|m| m.name == name).map_or(0, |m| m.value);
         let end = self.load_ended_at.unwrap_or(now);
         let cut_off = self.cut_off_metrics(end, median("write_p50"), median("read_p50"));
@@ -267,11 +255,10 @@ impl LatencyMetrics {
         let reads = ages(TimedOpKind::Read).filter(|age| {
             self.faults_since_read.remain_at(end) || self.read_waits.is_unusual(*age, read_median)
         });
-        let count = |name, value| Measure { name, value: value as u64, unit: MetricUnit::Count };
         [
             cut_off_metric("no_ack_cut_off", is_in_outage),
-            count("writes_cut_off", writes.count()),
-            count("reads_cut_off", reads.count()),
+            metric::count("writes_cut_off", writes.count() as u64),
+            metric::count("reads_cut_off", reads.count() as u64),
         ]
     }
 }

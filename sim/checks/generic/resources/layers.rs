@@ -8,10 +8,11 @@
 //! Not measured: amplification relative to the clients' data (no event carries the size of a
 //! value), and what the device itself writes.
 
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures bytes written per storage layer, as the maximum over all nodes: wal_written_bytes \
@@ -41,13 +42,12 @@ impl NodeBytesWritten {
 
 fn bytes_written_metrics(nodes: &[NodeBytesWritten]) -> Vec<Measure> {
     let max_of = |of: fn(&NodeBytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
-    let metric = |name, value, unit| Measure { name, value, unit };
     let mut out = vec![
-        metric("wal_written_bytes", max_of(|w| w.wal), MetricUnit::Bytes),
-        metric("snapshot_written_bytes", max_of(|w| w.snapshot), MetricUnit::Bytes),
+        metric::bytes("wal_written_bytes", max_of(|w| w.wal)),
+        metric::bytes("snapshot_written_bytes", max_of(|w| w.snapshot)),
     ];
     let factor = nodes.iter().filter_map(|w| w.write_amplification_milli()).max();
-    out.extend(factor.map(|value| metric("disk_write_factor", value, MetricUnit::Ratio)));
+    out.extend(factor.map(|value| metric::ratio("disk_write_factor", value)));
     out
 }
 

@@ -6,11 +6,12 @@
 //! memory use is higher because of fragmentation and small allocations.
 
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures memory: heap_max and heap_end (peak and final use of the largest node process), \
@@ -54,25 +55,20 @@ impl Check for MemoryMetrics {
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let max = |of: &dyn Fn(usize) -> u64| (0..view.node_count()).map(of).max().unwrap_or(0);
-        let metric = |name, value, unit| Measure { name, value, unit };
         let clients = (view.node_count()..view.host_count())
             .map(|host| view.peak_memory_bytes(host))
             .max()
             .unwrap_or(0);
         let mut out = vec![
-            metric("heap_max", max(&|host| view.peak_memory_bytes(host)), MetricUnit::Bytes),
-            metric("heap_end", max(&|host| view.memory_bytes(host)), MetricUnit::Bytes),
-            metric("gc_pause_max", self.gc_pause_max, MetricUnit::Time),
-            metric("gc_pause_total", self.gc_pause_total, MetricUnit::Time),
-            metric("collections", self.full_gc_count, MetricUnit::Count),
-            metric("oom_kills", self.oom_kills, MetricUnit::Count),
-            metric(
-                "allocated_bytes",
-                max(&|host| view.total_allocated_bytes(host)),
-                MetricUnit::Bytes,
-            ),
+            metric::bytes("heap_max", max(&|host| view.peak_memory_bytes(host))),
+            metric::bytes("heap_end", max(&|host| view.memory_bytes(host))),
+            metric::time("gc_pause_max", self.gc_pause_max),
+            metric::time("gc_pause_total", self.gc_pause_total),
+            metric::count("collections", self.full_gc_count),
+            metric::count("oom_kills", self.oom_kills),
+            metric::bytes("allocated_bytes", max(&|host| view.total_allocated_bytes(host))),
         ];
-        out.extend((clients > 0).then(|| metric("client_heap_max", clients, MetricUnit::Bytes)));
+        out.extend((clients > 0).then(|| metric::bytes("client_heap_max", clients)));
         out
     }
 }

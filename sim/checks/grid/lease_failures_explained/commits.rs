@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use seed::Time;
-use seed::check::{Measure, MetricUnit};
+use seed::check::Measure;
+
+use crate::common::metric;
 
 /// A leader appends a proposal within this time, unless its cores are busy.
 const APPEND_WINDOW_NS: Time = 1_000_000;
@@ -55,8 +57,8 @@ impl CommitLatencies {
         let Some(longest) = self.latencies_ns.iter().max() else { return Vec::new() };
         let failures = self.latencies_ns.iter().map(|ns| ns / updater_period_ns).sum();
         vec![
-            Measure { name: "lease_failures_at_commit", value: failures, unit: MetricUnit::Count },
-            Measure { name: "lease_commit_max", value: *longest, unit: MetricUnit::Time },
+            metric::count("lease_failures_at_commit", failures),
+            metric::time("lease_commit_max", *longest),
         ]
     }
 }
