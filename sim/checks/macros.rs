@@ -73,6 +73,19 @@ macro_rules! violation_code {
     };
 }
 
+/// Implements `Check::violation_kind` for a check that stores the kind when it finds a violation.
+macro_rules! stored_violation_kind {
+    (|$check:ident| $kind:expr) => {
+        fn violation_kind(
+            &self,
+            _: &seed::check::CheckView<'_>,
+        ) -> Option<seed::evidence::ViolationKind> {
+            let $check = self;
+            $kind.clone()
+        }
+    };
+}
+
 /// Implements `Check::standing` and `Check::is_back` for a check that holds unless its
 /// `steady_state` has a violation.
 macro_rules! holds_in_steady_state {

@@ -39,10 +39,7 @@ impl Assertions {
 
 impl Check for Assertions {
     hears!(AssertionEvent);
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
-    }
+    stored_violation_kind!(|check| check.kind);
 
     fn compared(&self, _: &CheckView<'_>) -> Option<u64> {
         let evaluated = self.by_name.values().filter(|(kind, _)| !is_coverage_goal(*kind));

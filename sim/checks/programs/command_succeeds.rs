@@ -110,6 +110,7 @@ impl CommandSucceeds {
 impl Check for CommandSucceeds {
     hears!(KernelEvent, ClientEvent, ProgramEvent, HistoryEvent, ServiceEvent);
     compares!(|check| check.read_backs.values().filter(|it| it.ended.is_some()).count() as u64);
+    stored_violation_kind!(|check| check.kind);
 
     fn observe(
         &mut self,
@@ -180,10 +181,6 @@ impl Check for CommandSucceeds {
             failure.0.text.push_str(MASKED_REMARK);
             self.masked_failure = Some(*failure);
         }
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
     }
 
     fn reads_back(&self) -> bool {

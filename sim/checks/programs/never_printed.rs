@@ -50,6 +50,7 @@ impl NeverPrinted {
 impl Check for NeverPrinted {
     hears!(KernelEvent, ProgramEvent, PartialLineEvent);
     compares!(|check| check.line_count);
+    stored_violation_kind!(|check| check.kind);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         let pattern = settings.never_printed.as_deref();
@@ -92,10 +93,6 @@ impl Check for NeverPrinted {
         let checked =
             (0..view.node_count()).try_for_each(|host| self.check_partial_lines(view, host));
         checked.map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {

@@ -23,6 +23,7 @@ struct NoCorruptionReported {
 impl Check for NoCorruptionReported {
     hears!(ProgramEvent, HistoryEvent);
     compares!(|check| check.request_count);
+    stored_violation_kind!(|check| check.kind);
 
     fn observe(
         &mut self,
@@ -39,9 +40,5 @@ impl Check for NoCorruptionReported {
         }
         self.kind = Some(ViolationKind::new("corruption").with_message(why));
         Err(Finding::on_host(observed.host, why.clone()))
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
     }
 }

@@ -34,10 +34,7 @@ struct NoProcessCrash {
 impl Check for NoProcessCrash {
     hears!(ProgramEvent);
     compares!(|check| check.servers.len() as u64);
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
-    }
+    stored_violation_kind!(|check| check.kind);
 
     fn observes_whole_run(&self) -> bool {
         true

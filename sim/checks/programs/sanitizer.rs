@@ -23,10 +23,7 @@ struct SanitizerReports {
 
 impl Check for SanitizerReports {
     hears!(SanitizerEvent);
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.kind.clone()
-    }
+    stored_violation_kind!(|check| check.kind);
 
     fn observes_whole_run(&self) -> bool {
         true

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::{CheckEvidence, ViolationKind};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
@@ -263,6 +263,7 @@ impl ReadFresh {
 impl Check for ReadFresh {
     hears!(KernelEvent, ClientEvent);
     compares!(|check| check.verdict.read_count());
+    stored_violation_kind!(|check| check.verdict.kind);
 
     fn observe(
         &mut self,
@@ -281,10 +282,6 @@ impl Check for ReadFresh {
             |key| key.ops.iter().any(KeyOp::lacks_version),
             &|host| view.host_name(host).to_string(),
         )
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.verdict.kind.clone()
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

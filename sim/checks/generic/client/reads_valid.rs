@@ -4,7 +4,7 @@
 
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{CheckEvidence, ViolationKind};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
@@ -23,6 +23,7 @@ struct ReadsValid(NodeVerdict);
 impl Check for ReadsValid {
     hears!(KernelEvent, ClientEvent);
     compares!(|check| check.0.read_count());
+    stored_violation_kind!(|check| check.0.kind);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.0.history.record(observed);
@@ -31,10 +32,6 @@ impl Check for ReadsValid {
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         self.0.check_keys(LEVEL, |_| true, &|host| view.host_name(host).to_string())
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.0.kind.clone()
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

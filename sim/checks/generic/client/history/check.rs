@@ -7,7 +7,7 @@
 use events::HistoryEvent;
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{CheckEvidence, ViolationKind};
+use seed::evidence::CheckEvidence;
 use seed::internal::{ControlResult, ControlRun, ServiceEvent};
 
 use super::initial::InitialState;
@@ -93,6 +93,7 @@ impl HistoryCheck {
 impl Check for HistoryCheck {
     hears!(KernelEvent, ClientEvent, HistoryEvent, ServiceEvent);
     compares!(|check| check.own.compared_count);
+    stored_violation_kind!(|check| check.own.kind);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.own.configure(settings)
@@ -110,10 +111,6 @@ impl Check for HistoryCheck {
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         self.check_histories(&|host| view.host_name(host).to_string(), view.is_recovery_overdue())
-    }
-
-    fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        self.own.kind.clone()
     }
 
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
