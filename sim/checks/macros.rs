@@ -101,6 +101,26 @@ macro_rules! holds_in_steady_state {
     };
 }
 
+/// Implements `Check::observe` and `Check::violation_kind` with an expression that returns
+/// `Result<(), BrokenRule>`. A broken rule is blamed on the host that emitted the event, and its
+/// code is stored in the check's field `broken_rule`.
+#[cfg(feature = "raft")]
+macro_rules! checks_rules {
+    (|$check:ident, $observed:ident, $view:pat_param| $result:expr) => {
+        violation_code!(|check| check.broken_rule);
+
+        fn observe(
+            &mut self,
+            $observed: &seed::check::ObservedEvent<'_>,
+            view: &seed::check::CheckView<'_>,
+        ) -> Result<(), seed::check::Finding> {
+            let $check = self;
+            let $view = view;
+            $result.map_err(|rule| rule.blame(view, $observed.host, &mut $check.broken_rule))
+        }
+    };
+}
+
 /// Creates a `BrokenRule` from its code and the arguments of `format!`.
 macro_rules! broken_rule {
     ($code:literal, $($text:tt)+) => {

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::{MetadataAudit, MetadataChange, PartitionView, ReplicaAudit};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::metadata_log::{MetadataLog, Transition};
@@ -194,14 +194,5 @@ impl ElectableReplicasComplete {
 impl Check for ElectableReplicasComplete {
     hears!(BrokerEvent, MetadataAudit, ReplicaAudit; no broker Appended, Acked, Served);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed, view);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, view| check.check_event(observed, view));
 }

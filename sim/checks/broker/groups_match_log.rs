@@ -12,7 +12,7 @@ use std::sync::Arc;
 use broker::PartitionId;
 use broker::event::GroupEvent;
 use broker::internal::{GroupChange, GroupView, MetadataAudit, MetadataView};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::metadata_log::MetadataLog;
@@ -223,14 +223,5 @@ impl GroupsMatchLog {
 impl Check for GroupsMatchLog {
     hears!(GroupEvent, MetadataAudit);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, _| check.check_event(observed));
 }

@@ -15,7 +15,7 @@ use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::ReplicaAudit;
 use host::unit::show_millis;
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
@@ -168,14 +168,5 @@ fn check_durable(view: &CheckView<'_>, host: usize, path: &str) -> Result<(), Br
 impl Check for LogDurableAsReported {
     hears!(BrokerEvent, ReplicaAudit; no broker batches);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed, view);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, view| check.check_event(observed, view));
 }

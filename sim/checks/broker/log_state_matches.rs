@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::{LogView, ProducedBatch, ReplicaAudit};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
@@ -212,14 +212,5 @@ impl LogStateMatches {
 impl Check for LogStateMatches {
     hears!(BrokerEvent, ReplicaAudit; no broker Synced, Watermark, Acked, Served);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed, view);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, view| check.check_event(observed, view));
 }

@@ -14,7 +14,7 @@
 
 use broker::PartitionId;
 use broker::internal::{BrokerSet, MetadataAudit, MetadataChange, PartitionView};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::broker::metadata_log::{
@@ -305,14 +305,5 @@ impl MetadataRules {
 impl Check for MetadataRules {
     hears!(MetadataAudit);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, _| check.check_event(observed));
 }

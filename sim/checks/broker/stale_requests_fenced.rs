@@ -17,7 +17,7 @@ use std::sync::Arc;
 use broker::PartitionId;
 use broker::event::BrokerEvent;
 use broker::internal::{MetadataAudit, MetadataView, ReplicaAudit};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
@@ -187,14 +187,5 @@ impl StaleRequestsFenced {
 impl Check for StaleRequestsFenced {
     hears!(KernelEvent, BrokerEvent, MetadataAudit, ReplicaAudit; no broker Synced, Watermark, Acked, Served);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, _| check.check_event(observed));
 }

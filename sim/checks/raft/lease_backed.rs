@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::unit::show_millis;
 use raft_driver::event::RaftEvent;
 use raft_driver::internal::RaftAudit;
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
@@ -205,14 +205,5 @@ impl LeaseBacked {
 impl Check for LeaseBacked {
     hears!(RaftEvent, RaftAudit; no entries);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed, view);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, view| check.check_event(observed, view));
 }

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_driver::event::{RaftEvent, wal_file};
 use raft_driver::internal::RaftAudit;
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, ObservedEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, make_without_argument};
@@ -313,14 +313,5 @@ impl QuorumBacked {
 impl Check for QuorumBacked {
     hears!(RaftEvent, RaftAudit; no LeaseHeld);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed, view);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, view| check.check_event(observed, view));
 }

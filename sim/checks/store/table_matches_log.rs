@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, ObservedEvent};
 use seed::registry::CheckDefinition;
 use store::internal::{ApplyResult, Command, Key, Row, TableAudit, WriteAction};
 
@@ -234,16 +234,7 @@ impl TableMatchesLog {
 impl Check for TableMatchesLog {
     hears!(TableAudit);
     compares!(|check| check.compared_count);
-    violation_code!(|check| check.broken_rule);
-
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        let result = self.check_event(observed);
-        result.map_err(|rule| rule.blame(view, observed.host, &mut self.broken_rule))
-    }
+    checks_rules!(|check, observed, _| check.check_event(observed));
 }
 
 #[cfg(test)]
