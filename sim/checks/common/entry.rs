@@ -45,3 +45,18 @@ pub(crate) fn reject_argument(argument: Option<&str>) -> Result<(), String> {
     let error = |text| format!("this check takes no argument; remove `({text})`");
     argument.map_or(Ok(()), |text| Err(error(text)))
 }
+
+/// Parses a required argument that must not be zero. Errors call it a `noun`, and show `example`.
+pub(crate) fn parse_positive_argument<T: Default + PartialEq>(
+    argument: Option<&str>,
+    noun: &str,
+    example: &str,
+    parse: impl FnOnce(&str) -> Result<T, String>,
+) -> Result<T, String> {
+    let text = argument.ok_or_else(|| format!("a {noun} is required, for example `{example}`"))?;
+    let value = parse(text)?;
+    if value == T::default() {
+        return Err(format!("the {noun} must be greater than 0, for example `{example}`"));
+    }
+    Ok(value)
+}

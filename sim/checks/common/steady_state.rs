@@ -9,6 +9,7 @@ use seed::Time;
 use seed::check::{CheckSettings, CheckView, LivenessStatus, SteadyPeriod};
 use seed::evidence::{CheckEvidence, ViolationKind};
 
+use super::entry::parse_positive_argument;
 use super::rule::BrokenRule;
 
 /// Tells when the steady state is, and keeps the first violation in it.
@@ -123,13 +124,8 @@ pub(crate) struct DelayLimit(std::time::Duration);
 impl DelayLimit {
     /// Parses the argument of `check`.
     pub(crate) fn parse(check: &str, argument: Option<&str>) -> Result<DelayLimit, String> {
-        let example = format!("for example `{check}(500ms)`");
-        let text = argument.ok_or_else(|| format!("a duration is required, {example}"))?;
-        let limit = parse_duration(text)?;
-        if limit.is_zero() {
-            return Err(format!("the duration must be greater than 0, {example}"));
-        }
-        Ok(DelayLimit(limit))
+        let example = format!("{check}(500ms)");
+        parse_positive_argument(argument, "duration", &example, parse_duration).map(DelayLimit)
     }
 
     pub(crate) fn is_exceeded(self, since: Time, now: Time) -> bool {

@@ -5,6 +5,7 @@ use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 
+use crate::common::entry::parse_positive_argument;
 use crate::common::node::node_name;
 
 /// The files that a check limits.
@@ -19,12 +20,8 @@ pub(super) fn make_check(
     files: BoundedFiles,
     argument: Option<&str>,
 ) -> Result<Box<dyn Check>, String> {
-    let example = format!("for example `{}(2MB)`", files.check);
-    let text = argument.ok_or(format!("a size is required, {example}"))?;
-    let max_size = parse_size(text)?;
-    if max_size.0 == 0 {
-        return Err(format!("the size must be greater than 0, {example}"));
-    }
+    let example = format!("{}(2MB)", files.check);
+    let max_size = parse_positive_argument(argument, "size", &example, parse_size)?;
     Ok(Box::new(FilesBounded { files, max_size, compared_count: 0 }))
 }
 

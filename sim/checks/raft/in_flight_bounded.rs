@@ -12,7 +12,7 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::define_invariant;
+use crate::common::entry::{define_invariant, parse_positive_argument};
 use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -21,11 +21,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 );
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let example = "for example `in_flight_bounded(9MB)`";
-    let max_size = parse_size(argument.ok_or(format!("a size is required, {example}"))?)?;
-    if max_size.0 == 0 {
-        return Err(format!("the size must be greater than 0, {example}"));
-    }
+    let max_size = parse_positive_argument(argument, "size", "in_flight_bounded(9MB)", parse_size)?;
     Ok(Box::new(PeerQueueBounded { max_size, compared_count: 0 }))
 }
 

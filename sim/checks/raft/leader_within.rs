@@ -15,7 +15,7 @@ use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::define_liveness_check;
+use crate::common::entry::{define_liveness_check, parse_positive_argument};
 use crate::common::phase::starts_phase;
 use crate::raft::elections::{GroupLeadership, LeadershipTracker};
 
@@ -25,11 +25,8 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
 );
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let text = argument.ok_or("a duration is required, for example `leader_within(5s)`")?;
-    let within = parse_duration(text)?;
-    if within.is_zero() {
-        return Err("the duration must be greater than 0, for example `leader_within(5s)`".into());
-    }
+    let within =
+        parse_positive_argument(argument, "duration", "leader_within(5s)", parse_duration)?;
     Ok(Box::new(LeaderWithin {
         reports_leaders: false,
         leadership: LeadershipTracker::default(),

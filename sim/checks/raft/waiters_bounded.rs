@@ -20,7 +20,7 @@ use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::define_invariant;
+use crate::common::entry::{define_invariant, parse_positive_argument};
 use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -33,15 +33,12 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 const BACKLOG_DRAIN_NS: Time = 10_000_000;
 
 fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
-    let example = "for example `waiters_bounded(500)`";
-    let text = argument.ok_or(format!("a limit is required, {example}"))?;
-    let limit = text
-        .trim()
-        .parse::<u64>()
-        .map_err(|_| format!("`{text}` is not a whole number; write a limit, {example}"))?;
-    if limit == 0 {
-        return Err(format!("the limit must be greater than 0, {example}"));
-    }
+    let example = "waiters_bounded(500)";
+    let limit = parse_positive_argument(argument, "limit", example, |text| {
+        text.trim().parse::<u64>().map_err(|_| {
+            format!("`{text}` is not a whole number; write a limit, for example `{example}`")
+        })
+    })?;
     Ok(Box::new(WaitersBounded { limit, ..WaitersBounded::default() }))
 }
 
