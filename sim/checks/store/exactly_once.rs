@@ -18,6 +18,7 @@ use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
 use crate::common::entry::{define_invariant, make_without_argument};
+use crate::common::evidence::counted_evidence;
 use crate::common::node::node_name;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
@@ -126,14 +127,8 @@ impl Check for ExactlyOnce {
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
-        let applied = self.count_applied();
-        let evidence = CheckEvidence::default().with_count(applied, "writes applied exactly once");
-        match applied {
-            0 => evidence.with_vacuity_reason(
-                "`exactly_once` checked nothing: no write of a session was applied",
-            ),
-            _ => evidence,
-        }
+        let count = (self.count_applied(), "writes applied exactly once");
+        counted_evidence("exactly_once", count, "no write of a session was applied")
     }
 }
 

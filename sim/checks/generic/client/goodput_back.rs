@@ -20,6 +20,7 @@ use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;
 use crate::common::metric;
+use crate::common::statistics::milli_rate_per_second;
 
 /// The fewest acknowledgements that give a meaningful baseline.
 const MIN_BASELINE_ACKS: u64 = 20;
@@ -65,11 +66,6 @@ struct GoodputRates {
     recovered: u64,
     /// The length of the window in which `recovered` is measured, in nanoseconds.
     recovery_window_ns: Time,
-}
-
-fn milli_rate_per_second(count: u64, span: Time) -> u64 {
-    let thousandths = u128::from(count) * 1_000_000_000_000 / u128::from(span.max(1));
-    u64::try_from(thousandths).unwrap_or(u64::MAX)
 }
 
 impl GoodputRecovery {
