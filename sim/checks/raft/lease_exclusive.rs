@@ -217,43 +217,27 @@ impl Check for LeaseExclusive {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        let group = self.leases.record(observed);
-        let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
-        if let (Some(group), Some(_)) = (group, partition_lease::lease_from_event(observed)) {
-            self.grant_count += 1;
-            let own = self.leases.reported[&(group, observed.host)];
-            return LeaseCheckContext {
-                group,
-                host: observed.host,
-                now: observed.at,
-                expiry_fn: end,
-            }
-            .check_grant(&self.leases, &own)
-            .inspect_err(|_| self.broken_rule = "two_leases");
-        }
-        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
-        let context = LeaseCheckContext {
-            group: event.group(),
-            host: observed.host,
-            now: observed.at,
-            expiry_fn: end,
-        };
+        let changed_group = self.leases.record(observed);
+        let event = observed.get::<RaftEvent>();
+        let Some(group) = changed_group.or(event.map(RaftEvent::group)) else { return Ok(()) };
+        let expiry_fn = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
+        let context = LeaseCheckContext { group, host: observed.host, now: observed.at, expiry_fn };
         match event {
-            RaftEvent::LeaseHeld { term, until_ns, .. } => {
+            // Without a Raft event, the group is a partition whose lease has just been granted.
+            Some(RaftEvent::LeaseHeld { .. }) | None => {
                 self.grant_count += 1;
-                let own =
-                    ReportedLease { term: *term, holder_boot: observed.boot, expiry_ns: *until_ns };
+                let own = &self.leases.reported[&(group, observed.host)];
                 context
-                    .check_grant(&self.leases, &own)
+                    .check_grant(&self.leases, own)
                     .inspect_err(|_| self.broken_rule = "two_leases")
             }
-            RaftEvent::Leader { term, .. } => context
+            Some(RaftEvent::Leader { term, .. }) => context
                 .check_election(&self.leases, *term)
                 .inspect_err(|_| self.broken_rule = "elected_during_lease"),
-            RaftEvent::LeaseRead { term, reads, .. } => context
+            Some(RaftEvent::LeaseRead { term, reads, .. }) => context
                 .check_reads(&self.leases, *term, *reads)
                 .inspect_err(|_| self.broken_rule = "read_without_lease"),
-            _ => Ok(()),
+            Some(_) => Ok(()),
         }
     }
 
