@@ -27,15 +27,9 @@ fn mask_contains(set: u64, host: usize) -> bool {
 }
 
 fn is_majority(set: u64, is_included: &impl Fn(usize) -> bool) -> bool {
-    let all =
-        (0..(u64::BITS - set.leading_zeros()) as usize).filter(|host| mask_contains(set, *host));
-    let mut size = 0;
-    let mut counted = 0;
-    for host in all {
-        size += 1;
-        counted += usize::from(is_included(host));
-    }
-    counted > size / 2
+    let hosts = 0..(u64::BITS - set.leading_zeros()) as usize;
+    let included = hosts.filter(|host| mask_contains(set, *host) && is_included(*host));
+    included.count() > set.count_ones() as usize / 2
 }
 
 impl RaftMembership {
