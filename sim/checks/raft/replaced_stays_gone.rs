@@ -66,28 +66,20 @@ impl Check for ReplacedEntriesStayGone {
                 );
             }
             RaftEvent::AppendAcked { term, index, .. } => {
-                let covers = |suffix: &&mut ReplacedSuffix| {
-                    term == suffix.replacing_term && index >= suffix.first_index
-                };
-                self.suffixes
-                    .get_mut(&key)
-                    .filter(covers)
-                    .into_iter()
-                    .for_each(|suffix| suffix.is_replacement_acked = true);
+                if let Some(suffix) = self.suffixes.get_mut(&key) {
+                    suffix.is_replacement_acked |=
+                        term == suffix.replacing_term && index >= suffix.first_index;
+                }
             }
             RaftEvent::SnapshotInstalled { .. } => drop(self.suffixes.remove(&key)),
             RaftEvent::Recovered { group, last, last_term, .. } => {
                 let is_intact = !view.has_disk_damage(observed.host)
                     && !view.has_silent_data_loss(observed.host);
-                let is_replaced = self.suffixes.get(&key).is_some_and(|it| it.is_replacement_acked);
-                self.compared_count += u64::from(is_intact && is_replaced);
-                let has_reappeared = |suffix: &ReplacedSuffix| {
-                    is_intact
-                        && suffix.is_replacement_acked
-                        && suffix.last_index_and_term == (last, last_term)
-                };
+                let suffix =
+                    self.suffixes.remove(&key).filter(|it| is_intact && it.is_replacement_acked);
+                self.compared_count += u64::from(suffix.is_some());
                 if let Some(ReplacedSuffix { first_index: first, replacing_term: term, .. }) =
-                    self.suffixes.remove(&key).filter(has_reappeared)
+                    suffix.filter(|it| it.last_index_and_term == (last, last_term))
                 {
                     let name = node_name(observed.host);
                     let group = format_group_suffix(group);
