@@ -111,11 +111,10 @@ struct NoAckAfterEpochEnd {
 impl NoAckAfterEpochEnd {
     fn check_event(&mut self, host: usize, boot: u32, event: &BrokerEvent) -> Result<(), Finding> {
         let (place, result) = match event {
-            BrokerEvent::LeaderBegins { place, epoch, end, .. } => (
-                place,
-                get_or_default(&mut self.partitions, place)
-                    .on_leader_begins(host, boot, *epoch, *end),
-            ),
+            BrokerEvent::LeaderBegins { place, epoch, end, .. } => {
+                let partition = get_or_default(&mut self.partitions, place);
+                (place, partition.on_leader_begins(host, boot, *epoch, *end))
+            }
             BrokerEvent::LeaderEnds { place, epoch } => {
                 let leaders =
                     &mut get_or_default(&mut self.partitions, place).self_declared_leaders;
@@ -124,18 +123,13 @@ impl NoAckAfterEpochEnd {
                 }
                 return Ok(());
             }
-            BrokerEvent::Acked { place, epoch, last, acks, .. } if *acks != 0 => (
-                place,
-                get_or_default(&mut self.partitions, place).on_ack(
-                    (host, boot),
-                    *epoch,
-                    *last,
-                    *acks,
-                ),
-            ),
+            BrokerEvent::Acked { place, epoch, last, acks, .. } if *acks != 0 => {
+                self.compared_count += 1;
+                let partition = get_or_default(&mut self.partitions, place);
+                (place, partition.on_ack((host, boot), *epoch, *last, *acks))
+            }
             _ => return Ok(()),
         };
-        self.compared_count += u64::from(matches!(event, BrokerEvent::Acked { .. }));
         let result = result.map_err(|why| why.record(&mut self.broken_rule));
         result.map_err(|why| Finding::on_host(host, format!("{place}: {} {why}", node_name(host))))
     }
