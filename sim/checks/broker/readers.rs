@@ -4,13 +4,14 @@
 //! A run without groups has none of these metrics. Not measured: how long a record waits until it
 //! is read.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::event::GroupEvent;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::broker::partition::PerPartition;
+use crate::broker::partition::{PerPartition, get_or_default};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
 
@@ -23,7 +24,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 /// A set of processed offsets, stored as disjoint, non-adjacent ranges: a map from start to
 /// exclusive end.
 #[derive(Default)]
-pub(crate) struct ProcessedOffsets(std::collections::BTreeMap<i64, i64>);
+pub(crate) struct ProcessedOffsets(BTreeMap<i64, i64>);
 
 impl ProcessedOffsets {
     /// Adds the offsets `first..end` and returns how many of them were already in the set.
@@ -59,7 +60,7 @@ struct ConsumerGroupMetrics {
     records_consumed: u64,
     records_reprocessed: u64,
     commits_refused: u64,
-    processed_offsets: PerPartition<Vec<(Arc<str>, ProcessedOffsets)>>,
+    processed_offsets: PerPartition<BTreeMap<Arc<str>, ProcessedOffsets>>,
 }
 
 impl ConsumerGroupMetrics {
@@ -68,15 +69,10 @@ impl ConsumerGroupMetrics {
             GroupEvent::Generation { .. } => self.generation_count += 1,
             GroupEvent::CommitRefused { .. } => self.commits_refused += 1,
             GroupEvent::Consumed { place, group, first, end, .. } => {
-                let groups =
-                    crate::broker::partition::get_or_default(&mut self.processed_offsets, place);
-                let index =
-                    groups.iter().position(|(name, _)| name == group).unwrap_or_else(|| {
-                        groups.push((group.clone(), ProcessedOffsets::default()));
-                        groups.len() - 1
-                    });
+                let groups = get_or_default(&mut self.processed_offsets, place);
+                let processed = groups.entry(group.clone()).or_default();
                 self.records_consumed += (end - first) as u64;
-                self.records_reprocessed += groups[index].1.add(*first, *end);
+                self.records_reprocessed += processed.add(*first, *end);
             }
             _ => {}
         }
