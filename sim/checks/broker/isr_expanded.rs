@@ -6,7 +6,6 @@
 
 use std::cmp::Ordering;
 
-use seed::check::ObservedEvent;
 use seed::registry::CheckDefinition;
 
 use crate::broker::isr_shrunk::isr_resize_predicate;
@@ -15,9 +14,5 @@ use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a replica that had fallen behind rejoined the ISR", |a| {
-        state_change_count_check(a, isr_expanded_predicate())
+        state_change_count_check(a, isr_resize_predicate(Ordering::Greater))
     });
-
-fn isr_expanded_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
-    isr_resize_predicate(Ordering::Greater)
-}

@@ -16,12 +16,8 @@ use crate::common::entry::define_coverage_check;
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_coverage_check("a leader removed a replica from the ISR", |a| {
-        state_change_count_check(a, isr_shrunk_predicate())
+        state_change_count_check(a, isr_resize_predicate(Ordering::Less))
     });
-
-fn isr_shrunk_predicate() -> impl FnMut(&ObservedEvent<'_>) -> bool {
-    isr_resize_predicate(Ordering::Less)
-}
 
 /// Returns a predicate that matches when a leader's ISR shrinks (`Less`) or grows (`Greater`).
 pub fn isr_resize_predicate(direction: Ordering) -> impl FnMut(&ObservedEvent<'_>) -> bool {
