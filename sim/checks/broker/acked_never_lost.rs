@@ -105,12 +105,11 @@ impl PartitionRecords {
         count: u64,
     ) -> Result<(), BrokenRule> {
         let writer = WriterId(client);
-        if writer == WriterId::CORRUPT {
-            return Err(broken_rule!(
-                "corrupt_record",
-                "the record at {first} is not what was sent"
-            ));
-        }
+        require!(
+            writer != WriterId::CORRUPT,
+            "corrupt_record",
+            "the record at {first} is not what was sent"
+        );
         let empty = ClientRecords::default();
         let records = self.records_by_client.get(&client).unwrap_or(&empty);
         if let Some(record) = records.sent.first_missing(first, count) {

@@ -76,16 +76,15 @@ impl ProducerRecords {
         for (one, next) in pairs.into_iter().flatten() {
             // The last record of `one` must precede the first record of `next`.
             let is_abandoned = self.abandoned.first_missing(one.first_key, one.len).is_none();
-            if one.first_value + one.len > next.first_value && !is_abandoned {
-                return Err(broken_rule!(
-                    "out_of_order",
-                    "are out of order: record {} is at offset {}, record {} at offset {}",
-                    one.end_key() - 1,
-                    one.first_value + one.len - 1,
-                    next.first_key,
-                    next.first_value
-                ));
-            }
+            require!(
+                one.first_value + one.len <= next.first_value || is_abandoned,
+                "out_of_order",
+                "are out of order: record {} is at offset {}, record {} at offset {}",
+                one.end_key() - 1,
+                one.first_value + one.len - 1,
+                next.first_key,
+                next.first_value
+            );
         }
         Ok(())
     }

@@ -81,13 +81,12 @@ impl PossibleIsr {
         durable_end: i64,
     ) -> Result<(), BrokenRule> {
         let leader = broker_id_of_host(host);
-        if !isr.contains(&leader) {
-            return Err(broken_rule!(
-                "leader_outside_isr",
-                "became leader but is not in its own ISR; the ISR is {}",
-                format_broker_names(isr)
-            ));
-        }
+        require!(
+            isr.contains(&leader),
+            "leader_outside_isr",
+            "became leader but is not in its own ISR; the ISR is {}",
+            format_broker_names(isr)
+        );
         if epoch < self.latest_epoch {
             return Ok(());
         }

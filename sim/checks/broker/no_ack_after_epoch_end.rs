@@ -57,14 +57,13 @@ impl PartitionEpochs {
         let older =
             self.last_acked_offsets.range(..epoch).filter(|(epoch, _)| floor.is_checked(**epoch));
         for (old, (last, leader)) in older {
-            if *last >= end {
-                let leader = node_name(*leader);
-                return Err(broken_rule!(
-                    "leader_lacks_acked",
-                    "begins epoch {epoch} with a log that ends at {end}; {leader} acknowledged \
-                     offset {last} in epoch {old}"
-                ));
-            }
+            require!(
+                *last < end,
+                "leader_lacks_acked",
+                "begins epoch {epoch} with a log that ends at {end}; {} acknowledged \
+                 offset {last} in epoch {old}",
+                node_name(*leader)
+            );
         }
         Ok(())
     }
@@ -76,26 +75,24 @@ impl PartitionEpochs {
         last: i64,
         acks: i16,
     ) -> Result<(), BrokenRule> {
-        if self.self_declared_leaders.get(&host) != Some(&(boot, epoch)) {
-            return Err(broken_rule!(
-                "acked_without_leading",
-                "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
-            ));
-        }
+        require!(
+            self.self_declared_leaders.get(&host) == Some(&(boot, epoch)),
+            "acked_without_leading",
+            "acknowledged offset {last} in epoch {epoch}, in which it is not the leader"
+        );
         if acks >= 0 || !self.first_checked_epoch.is_checked(epoch) {
             return Ok(());
         }
         let acked = self.last_acked_offsets.entry(epoch).or_insert((last, host));
         *acked = (*acked).max((last, host));
         for (new, (end, leader)) in self.log_end_at_epoch_start.range(epoch + 1..) {
-            if last >= *end {
-                let leader = node_name(*leader);
-                return Err(broken_rule!(
-                    "acked_after_epoch_end",
-                    "acknowledged offset {last} in epoch {epoch}, but a later leader lacks it; \
-                     {leader} began epoch {new} with a log that ends at {end}"
-                ));
-            }
+            require!(
+                last < *end,
+                "acked_after_epoch_end",
+                "acknowledged offset {last} in epoch {epoch}, but a later leader lacks it; \
+                 {} began epoch {new} with a log that ends at {end}",
+                node_name(*leader)
+            );
         }
         Ok(())
     }

@@ -66,22 +66,20 @@ impl PartitionOffsets {
             }
             BrokerEvent::Appended { epoch, first, last, leads, .. } => {
                 let end = self.log_end_offsets.insert(host, last + 1).unwrap_or(*first);
-                if end != *first || last < first {
-                    return Err(broken_rule!(
-                        "appended_elsewhere",
-                        "appends {first}..={last} to a log that ends at {end}"
-                    ));
-                }
+                require!(
+                    end == *first && first <= last,
+                    "appended_elsewhere",
+                    "appends {first}..={last} to a log that ends at {end}"
+                );
                 if !leads {
                     return Ok(());
                 }
                 let next = self.next_offset_by_epoch.entry(*epoch).or_insert(*first);
-                if *first < *next {
-                    return Err(broken_rule!(
-                        "assigned_twice",
-                        "assigned offsets {first}..={last} a second time in epoch {epoch}"
-                    ));
-                }
+                require!(
+                    *first >= *next,
+                    "assigned_twice",
+                    "assigned offsets {first}..={last} a second time in epoch {epoch}"
+                );
                 *next = last + 1;
             }
             _ => {}
