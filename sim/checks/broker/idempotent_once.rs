@@ -141,13 +141,11 @@ impl IdempotentOnce {
     }
 
     fn on_producer_id_assigned(&mut self, host: usize, producer: i64) -> Result<(), String> {
-        match self.producer_ids.insert(producer) {
-            true => Ok(()),
-            false => {
-                self.broken_rule = "producer_id_reused";
-                Err(format!("{} assigned producer id {producer} a second time", node_name(host)))
-            }
+        if self.producer_ids.insert(producer) {
+            return Ok(());
         }
+        self.broken_rule = "producer_id_reused";
+        Err(format!("{} assigned producer id {producer} a second time", node_name(host)))
     }
 }
 

@@ -24,15 +24,12 @@ struct UnavailableWarnedOnce {
 
 impl UnavailableWarnedOnce {
     fn on_warning(&mut self, host: usize, boot: u32, group: u32) -> Result<(), Finding> {
-        match self.seen_warnings.insert((host, boot, group)) {
-            true => Ok(()),
-            false => {
-                let name = node_name(host);
-                let text =
-                    format!("{name} warned again that all peers of group {group} are unavailable");
-                Err(Finding::on_host(host, text))
-            }
+        if self.seen_warnings.insert((host, boot, group)) {
+            return Ok(());
         }
+        let name = node_name(host);
+        let text = format!("{name} warned again that all peers of group {group} are unavailable");
+        Err(Finding::on_host(host, text))
     }
 }
 

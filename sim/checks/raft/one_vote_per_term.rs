@@ -49,15 +49,12 @@ impl OneVotePerTerm {
         if first.candidate == to {
             return Ok(());
         }
-        self.broken_rule = if first.voter_boot == voter_boot {
-            "second_vote"
-        } else {
-            "second_vote_after_restart"
-        };
-        let how = self.termination_causes.get(&host).copied().unwrap_or("restart");
         let between = if first.voter_boot == voter_boot {
+            self.broken_rule = "second_vote";
             "then,".into()
         } else {
+            self.broken_rule = "second_vote_after_restart";
+            let how = self.termination_causes.get(&host).copied().unwrap_or("restart");
             format!("after its {how},")
         };
         let text = format!(

@@ -109,16 +109,12 @@ impl Check for StoreTableMetrics {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        match observed.get() {
-            Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
-                self.sample_sizes(view, observed.host);
-            }
-            Some(_) => {}
-            None => {
-                if let Some(event) = observed.get() {
-                    self.record(event);
-                }
-            }
+        if let Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) =
+            observed.get()
+        {
+            self.sample_sizes(view, observed.host);
+        } else if let Some(event) = observed.get() {
+            self.record(event);
         }
         Ok(())
     }
