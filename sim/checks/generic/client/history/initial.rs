@@ -113,12 +113,6 @@ pub(super) fn unwritten_register_reads(operations: &[RecordedOperation]) -> Vec<
         .collect()
 }
 
-/// When the history first shows the operation. For one in the short form, that is its completion.
-fn printed_position(operation: &RecordedOperation) -> HistoryPosition {
-    let completion = operation.completion_position.filter(|_| operation.is_invoke_backdated);
-    completion.unwrap_or(operation.invocation_position)
-}
-
 impl ClientHistory {
     /// The function of the first step of a transaction that writes.
     fn write_step(&self) -> Option<&Datum> {
@@ -143,7 +137,7 @@ impl ClientHistory {
         let mut first_writes = BTreeMap::new();
         for operation in &self.operations {
             for item in written_items(&operation.request) {
-                first_writes.entry(item).or_insert(printed_position(operation));
+                first_writes.entry(item).or_insert(operation.printed_position());
             }
         }
         let has_elements = self.has_elements();
@@ -169,7 +163,7 @@ impl ClientHistory {
     fn first_write_by_key(&self) -> BTreeMap<&Option<Datum>, HistoryPosition> {
         let mut positions = BTreeMap::new();
         for write in self.operations.iter().filter(|op| !op.request.is_read()) {
-            positions.entry(&write.request.key).or_insert(printed_position(write));
+            positions.entry(&write.request.key).or_insert(write.printed_position());
         }
         positions
     }
@@ -241,7 +235,7 @@ impl ClientHistory {
         let mut first_write_by_value = BTreeMap::new();
         for operation in &self.operations {
             for (_, value) in written_items(&operation.request) {
-                first_write_by_value.entry(value).or_insert(printed_position(operation));
+                first_write_by_value.entry(value).or_insert(operation.printed_position());
             }
         }
         let mut values = BTreeMap::new();

@@ -125,11 +125,7 @@ impl ClientHistory {
         for write in self.operations.iter().filter(|op| {
             self.command_runs[op.client_run_index].is_read_back_phase && may_have_written(op)
         }) {
-            let at = write
-                .completion_position
-                .filter(|_| write.is_invoke_backdated)
-                .unwrap_or(write.invocation_position);
-            rewritten.entry(&write.request.key).or_insert(at);
+            rewritten.entry(&write.request.key).or_insert(write.printed_position());
         }
         operations.retain(|op| {
             let is_late =

@@ -53,6 +53,12 @@ impl RecordedOperation {
         self.invocation_position.sequence < SEQUENCE_START
     }
 
+    /// When the history first shows the operation. For one in the short form, that is its completion.
+    pub(super) fn printed_position(&self) -> HistoryPosition {
+        let completion = self.completion_position.filter(|_| self.is_invoke_backdated);
+        completion.unwrap_or(self.invocation_position)
+    }
+
     /// Whether this operation certainly took effect before `later`.
     pub(super) fn precedes(&self, later: &RecordedOperation) -> bool {
         let Some(completed) =
