@@ -53,19 +53,13 @@ impl IsrTracker {
                 get_or_default(&mut self.partitions, place).durable_end_by_host.insert(host, *end);
             }
             BrokerEvent::Truncated { place, end, .. } => {
-                let durable = get_or_default(&mut self.partitions, place)
-                    .durable_end_by_host
-                    .entry(host)
-                    .or_default();
+                let durable = self.durable_end_mut(place, host);
                 *durable = (*durable).min(*end);
             }
             BrokerEvent::LogStarts { place, start } => {
                 // A log that ended before `start` now restarts there, so it lacks no retained
                 // record.
-                let durable = get_or_default(&mut self.partitions, place)
-                    .durable_end_by_host
-                    .entry(host)
-                    .or_default();
+                let durable = self.durable_end_mut(place, host);
                 *durable = (*durable).max(*start);
             }
             BrokerEvent::LeaderBegins { place, epoch, isr, .. }
@@ -81,6 +75,11 @@ impl IsrTracker {
             }
             _ => {}
         }
+    }
+
+    fn durable_end_mut(&mut self, partition_id: &PartitionId, host: usize) -> &mut i64 {
+        let replicas = get_or_default(&mut self.partitions, partition_id);
+        replicas.durable_end_by_host.entry(host).or_default()
     }
 
     /// Returns the first offset that is not durable in `broker`'s log.
