@@ -90,12 +90,10 @@ impl StreamerMetrics {
             self.stream_ended_at.map(|at| metric::time("stream_time", at - self.load_began_at)),
         );
         if let Some((at, rows)) = self.load_end_and_rows {
-            out.push(metric::time("load_time", at - self.load_began_at));
+            let load_time = at - self.load_began_at;
+            out.push(metric::time("load_time", load_time));
             out.push(metric::count("rows_loaded", rows));
-            out.push(metric::rate(
-                "row_rate",
-                milli_rate_per_second(rows, at - self.load_began_at),
-            ));
+            out.push(metric::rate("row_rate", milli_rate_per_second(rows, load_time)));
         } else {
             out.push(cut_off_metric("load_cut_off", true));
         }
