@@ -86,13 +86,28 @@ macro_rules! stored_violation_kind {
     };
 }
 
+/// Implements `Check::standing` and `Check::awaited_hosts` with an expression that returns what the
+/// check still waits for, as an `Option<Finding>`.
+macro_rules! awaits {
+    (|$check:ident, $view:pat_param| $awaited:expr) => {
+        fn standing(&self, $view: &seed::check::CheckView<'_>) -> seed::check::LivenessStatus {
+            use seed::check::LivenessStatus::{Awaits, Holds};
+            let $check = self;
+            $awaited.map_or(Holds, |finding| Awaits(finding.text))
+        }
+
+        fn awaited_hosts(&self, $view: &seed::check::CheckView<'_>) -> Vec<usize> {
+            let $check = self;
+            $awaited.map_or_else(Vec::new, |finding| finding.hosts)
+        }
+    };
+}
+
 /// Implements `Check::standing` and `Check::is_back` for a check that holds unless its
 /// `steady_state` has a violation.
 macro_rules! holds_in_steady_state {
     () => {
-        fn standing(&self, _: &seed::check::CheckView<'_>) -> seed::check::LivenessStatus {
-            self.steady_state.status()
-        }
+        awaits!(|check, _| check.steady_state.finding());
 
         /// The check is about the finished load phase, so it never marks the cluster as unrecovered.
         fn is_back(&self, _: &seed::check::CheckView<'_>) -> Option<bool> {

@@ -138,7 +138,7 @@ impl ConsumersKeepUp {
                     "{name} did not process offset {last} of {partition_id} within {limit}; \
                      {progress}"
                 );
-                self.steady_state.report(view, "lagging", text);
+                self.steady_state.report(view, None, "lagging", text);
             }
         }
     }

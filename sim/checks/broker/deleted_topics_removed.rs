@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
@@ -44,11 +44,12 @@ struct DeletedTopicsRemoved {
     partitions: PerPartition<BTreeMap<usize, ReplicaState>>,
     removed_log_count: u64,
     /// The first leftover that a new topic has hidden.
-    hidden_leftover: Option<String>,
+    hidden_leftover: Option<Finding>,
 }
 
-fn format_leftover(host: usize, directory: &str) -> String {
-    format!("{} kept files of a deleted topic in {directory}", node_name(host))
+fn leftover(host: usize, directory: &str) -> Finding {
+    let text = format!("{} kept files of a deleted topic in {directory}", node_name(host));
+    Finding::on_host(host, text)
 }
 
 impl DeletedTopicsRemoved {
@@ -69,7 +70,7 @@ impl DeletedTopicsRemoved {
                 self.removed_log_count += u64::from(removes);
                 let directory = format!("log/{place}/");
                 if creates && has_files(&directory) {
-                    self.hidden_leftover.get_or_insert_with(|| format_leftover(host, &directory));
+                    self.hidden_leftover.get_or_insert_with(|| leftover(host, &directory));
                 }
             }
             _ => {}
@@ -77,7 +78,7 @@ impl DeletedTopicsRemoved {
     }
 
     /// Describes what `host` still has of a deleted topic.
-    fn describe_leftover(&self, host: usize, has_files: impl Fn(&str) -> bool) -> Option<String> {
+    fn describe_leftover(&self, host: usize, has_files: impl Fn(&str) -> bool) -> Option<Finding> {
         let deleted_logs = self.partitions.iter().filter(|(_, replicas)| {
             replicas.get(&host).is_some_and(|own| {
                 !own.has_log || replicas.values().any(|other| other.first_epoch > own.first_epoch)
@@ -87,7 +88,7 @@ impl DeletedTopicsRemoved {
             .map(|(partition_id, _)| format!("log/{partition_id}/"))
             .chain([TRASH_DIRECTORY.to_string()])
             .find(|directory| has_files(directory))?;
-        Some(format_leftover(host, &directory))
+        Some(leftover(host, &directory))
     }
 }
 
@@ -108,16 +109,13 @@ impl Check for DeletedTopicsRemoved {
         Ok(())
     }
 
-    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
+    awaits!(|check, view| {
         let mut hosts = (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host));
         let leftover = hosts.find_map(|host| {
-            self.describe_leftover(host, |prefix| view.file_count_with_prefix(host, prefix) > 0)
+            check.describe_leftover(host, |prefix| view.file_count_with_prefix(host, prefix) > 0)
         });
-        self.hidden_leftover
-            .clone()
-            .or(leftover)
-            .map_or(LivenessStatus::Holds, LivenessStatus::Awaits)
-    }
+        check.hidden_leftover.clone().or(leftover)
+    });
 
     /// Leftover files do not keep clients from reading back.
     fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {
@@ -152,9 +150,9 @@ mod tests {
         check.record(0, &deleted, |_| true);
         assert_eq!(
             check.describe_leftover(1, has_log_files).unwrap(),
-            "n2 kept files of a deleted topic in log/t-0/"
+            Finding::on_host(1, "n2 kept files of a deleted topic in log/t-0/")
         );
-        assert!(check.describe_leftover(0, has_log_files).unwrap().ends_with("log/t-0/"));
+        assert!(check.describe_leftover(0, has_log_files).unwrap().text.ends_with("log/t-0/"));
         assert!(check.describe_leftover(0, |directory| directory == "gone/").is_some());
         assert_eq!(check.describe_leftover(0, |_| false), None);
         assert_eq!(check.hidden_leftover, None);

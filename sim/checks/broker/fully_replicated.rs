@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Check, CheckSettings, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::partition::{
-    PerPartition, broker_id_of_host, format_broker_names, get_or_default,
+    PerPartition, broker_id_of_host, format_broker_names, get_or_default, host_of_broker,
 };
 use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::node::termination_cause;
@@ -44,17 +44,19 @@ struct Replication {
 }
 
 impl Replication {
-    fn describe_shortfall(&self, partition_id: &PartitionId) -> Option<String> {
-        let Some(leader) = &self.leader else {
-            let replicas: Vec<i32> = self.replicas.iter().copied().collect();
-            let replicas = format_broker_names(&replicas);
-            return Some(format!("{partition_id} has no leader; its log is on {replicas}"));
+    fn shortfall(&self, partition_id: &PartitionId) -> Option<Finding> {
+        let hosts_of = |brokers: &[i32]| brokers.iter().copied().map(host_of_broker).collect();
+        let mut lagging: Vec<i32> = self.replicas.iter().copied().collect();
+        let Some(Leader { broker, isr, .. }) = &self.leader else {
+            let replicas = format_broker_names(&lagging);
+            let text = format!("{partition_id} has no leader; its log is on {replicas}");
+            return Some(Finding { hosts: hosts_of(&lagging), text });
         };
-        let lagging = self.replicas.iter().copied().filter(|broker| !leader.isr.contains(broker));
-        let lagging: Vec<i32> = lagging.collect();
+        lagging.retain(|broker| !isr.contains(broker));
         (!lagging.is_empty()).then(|| {
-            let lagging = format_broker_names(&lagging);
-            format!("the ISR of {partition_id}, which n{} leads, lacks {lagging}", leader.broker)
+            let names = format_broker_names(&lagging);
+            let text = format!("the ISR of {partition_id}, which n{broker} leads, lacks {names}");
+            Finding { hosts: hosts_of(&[&[*broker], &lagging[..]].concat()), text }
         })
     }
 }
@@ -135,24 +137,18 @@ impl Check for FullyReplicated {
         let Some(event) = observed.get() else { return Ok(()) };
         if self.is_change(event) && self.steady_state.started_at(view).is_some() {
             let change = host::Event::text(event);
-            self.steady_state.report(
-                view,
-                "unstable",
-                format!("replication is not stable: n{broker} {change}"),
-            );
+            let text = format!("replication is not stable: n{broker} {change}");
+            self.steady_state.report(view, Some(observed.host), "unstable", text);
         }
         self.record(broker, event);
         Ok(())
     }
 
-    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
-        let mut partitions = self.existing_partitions();
-        let shortfall = partitions.find_map(|(id, partition)| partition.describe_shortfall(id));
-        match shortfall.filter(|_| !is_any_node_damaged_and_down(view)) {
-            Some(text) => LivenessStatus::Awaits(text),
-            None => self.steady_state.status(),
-        }
-    }
+    awaits!(|check, view| {
+        let shortfall = check.existing_partitions().find_map(|(id, it)| it.shortfall(id));
+        let shortfall = shortfall.filter(|_| !is_any_node_damaged_and_down(view));
+        shortfall.or_else(|| check.steady_state.finding())
+    });
 
     /// Clients can read back without full replication, so its absence excuses no failed read.
     fn is_back(&self, _: &CheckView<'_>) -> Option<bool> {

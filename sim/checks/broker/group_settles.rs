@@ -151,6 +151,12 @@ impl Check for GroupSettles {
         self.liveness_status(&|host| view.host_name(host).to_string())
     }
 
+    fn awaited_hosts(&self, _: &CheckView<'_>) -> Vec<usize> {
+        let unsettled = self.groups.values().find(|members| !members.has_settled);
+        let assignments = unsettled.into_iter().flat_map(|members| &members.assignments);
+        assignments.filter(|(_, assignment)| assignment.is_none()).map(|(host, _)| *host).collect()
+    }
+
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         let instants = view.phase_times();
         let why = if self.groups.is_empty() {

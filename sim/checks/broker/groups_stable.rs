@@ -107,7 +107,7 @@ impl GroupsStable {
             "{name} is not stable, although no member has started, stopped or stalled for {limit}: \
              {why}"
         );
-        self.steady_state.report(view, "unstable", text);
+        self.steady_state.report(view, None, "unstable", text);
     }
 
     fn check_all_groups(&mut self, view: &CheckView<'_>) {
@@ -130,7 +130,7 @@ impl GroupsStable {
                     && !self.stalled_hosts.contains(&observed.host) =>
             {
                 let text = format!("{client} was removed from group {group}, but had not stalled");
-                self.steady_state.report(view, "member_removed", text);
+                self.steady_state.report(view, Some(observed.host), "member_removed", text);
             }
             Some(GroupEvent::CommitRefused { group, code, .. }) if *code != 0 => {
                 let group = Subscriber::Group(group.clone());
@@ -146,11 +146,8 @@ impl GroupsStable {
             @ (ConsumerEvent::RequestFailed { .. } | ConsumerEvent::UnexpectedResponse { .. }),
         ) = observed.get()
         {
-            self.steady_state.report(
-                view,
-                "request_failed",
-                format!("{client}: {}", host::Event::text(event)),
-            );
+            let text = format!("{client}: {}", host::Event::text(event));
+            self.steady_state.report(view, Some(observed.host), "request_failed", text);
         }
         if let Some(ConsumerEvent::ProbePassed { .. }) = observed.get() {
             self.passed_probes += 1;

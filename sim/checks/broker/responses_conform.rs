@@ -61,7 +61,7 @@ impl Check for ResponsesConform {
             ProbeEvent::Failed { .. } if started_steady => {
                 let text =
                     format!("{}: {}", view.host_name(observed.host), host::Event::text(event));
-                self.steady_state.report(view, "response_differs", text);
+                self.steady_state.report(view, Some(observed.host), "response_differs", text);
             }
             _ => {}
         }

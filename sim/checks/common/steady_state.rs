@@ -6,17 +6,17 @@
 
 use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use seed::Time;
-use seed::check::{CheckSettings, CheckView, LivenessStatus, SteadyPeriod};
+use seed::check::{CheckSettings, CheckView, Finding, SteadyPeriod};
 use seed::evidence::{CheckEvidence, ViolationKind};
 
 use super::entry::parse_positive_argument;
-use super::rule::BrokenRule;
 
 /// Tells when the steady state is, and keeps the first violation in it.
 #[derive(Default)]
 pub(crate) struct SteadyState {
     period: Option<SteadyPeriod>,
-    violation: Option<BrokenRule>,
+    /// The code of the broken rule, and what happened.
+    violation: Option<(&'static str, Finding)>,
     violated_at: Option<Time>,
 }
 
@@ -52,10 +52,12 @@ impl SteadyState {
         self.start_and_end(view).is_some_and(|(_, end)| end == Some(view.now()))
     }
 
-    /// Records a violation that was detected now, unless there was an earlier one.
+    /// Records a violation that was detected now, unless there was an earlier one. `host` is the one
+    /// that it is about, if there is a single one.
     pub(crate) fn report(
         &mut self,
         view: &CheckView<'_>,
+        host: Option<usize>,
         code: &'static str,
         text: impl AsRef<str>,
     ) {
@@ -66,18 +68,18 @@ impl SteadyState {
             let start = show_millis(start);
             let text =
                 format!("{} (at {now} ms; the steady state began at {start} ms)", text.as_ref());
-            BrokenRule { code, text }
+            (code, Finding { hosts: Vec::from_iter(host), text })
         });
     }
 
-    pub(crate) fn status(&self) -> LivenessStatus {
-        self.violation.clone().map_or(LivenessStatus::Holds, |it| LivenessStatus::Awaits(it.text))
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        self.violation.clone().map(|(_, finding)| finding)
     }
 
     /// The kind of the violation, or `default_code` if the check has failed outside the steady state.
     pub(crate) fn violation_kind(&self, default_code: &str) -> ViolationKind {
         let mut kind =
-            ViolationKind::new(self.violation.as_ref().map_or(default_code, |it| it.code));
+            ViolationKind::new(self.violation.as_ref().map_or(default_code, |(code, _)| code));
         kind.occurred_at_ns = self.violated_at;
         kind
     }

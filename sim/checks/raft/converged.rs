@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
@@ -42,36 +42,35 @@ struct ConvergedCheck {
 
 impl GroupApplyProgress {
     /// Describes why `nodes` have not converged, or returns `None` if they have.
-    fn describe_nonconvergence(&self, nodes: impl Iterator<Item = usize>) -> Option<String> {
+    fn describe_nonconvergence(&self, nodes: impl Iterator<Item = usize>) -> Option<Finding> {
         let furthest =
             self.applied_by_host.values().map(|a| a.0).max().unwrap_or(0).max(self.commit_index);
         let newest = self.membership.newest();
         let mut lags = Vec::new();
+        let mut hosts = Vec::new();
         if newest.is_some_and(|config| config.is_joint()) {
             lags.push("the configuration is still joint".to_string());
         }
         let mut first: Option<(usize, u64)> = None;
         for host in nodes.filter(|host| newest.is_none_or(|c| c.is_member(*host))) {
             let name = node_name(host);
-            match self.applied_by_host.get(&host) {
-                None => lags.push(format!("{name} has not recovered")),
-                Some((index, _)) if *index < furthest => {
-                    let missing = furthest - index;
-                    lags.push(format!("{name} has applied {index} of {furthest}, {missing} to go"));
+            let lag = match (self.applied_by_host.get(&host), first) {
+                (None, _) => format!("{name} has not recovered"),
+                (Some((index, _)), _) if *index < furthest => {
+                    format!("{name} has applied {index} of {furthest}, {} to go", furthest - index)
                 }
-                Some((_, Some(chain))) => match first {
-                    Some((other, known)) if known != *chain => {
-                        lags.push(format!(
-                            "{name} and {} differ at index {furthest}",
-                            node_name(other)
-                        ));
-                    }
-                    _ => first = Some((host, *chain)),
-                },
-                Some((_, None)) => {}
-            }
+                (Some((_, Some(chain))), Some((other, known))) if known != *chain => {
+                    format!("{name} and {} differ at index {furthest}", node_name(other))
+                }
+                (Some((_, chain)), _) => {
+                    first = chain.map(|chain| (host, chain)).or(first);
+                    continue;
+                }
+            };
+            lags.push(lag);
+            hosts.push(host);
         }
-        (!lags.is_empty()).then(|| lags.join("; "))
+        (!lags.is_empty()).then(|| Finding { hosts, text: lags.join("; ") })
     }
 }
 
@@ -79,13 +78,11 @@ impl ConvergedCheck {
     fn describe_nonconvergence(
         &self,
         nodes: impl Iterator<Item = usize> + Clone,
-    ) -> Option<String> {
+    ) -> Option<Finding> {
         let describe = |(id, group): (&u32, &GroupApplyProgress)| {
-            Some(format!(
-                "the logs{} have not converged: {}",
-                format_group_suffix(*id),
-                group.describe_nonconvergence(nodes.clone())?
-            ))
+            let Finding { hosts, text } = group.describe_nonconvergence(nodes.clone())?;
+            let text = format!("the logs{} have not converged: {text}", format_group_suffix(*id));
+            Some(Finding { hosts, text })
         };
         self.groups.iter().find_map(describe)
     }
@@ -132,14 +129,10 @@ impl Check for ConvergedCheck {
         Ok(())
     }
 
-    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
-        match self.describe_nonconvergence(
-            (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host)),
-        ) {
-            None => LivenessStatus::Holds,
-            Some(what) => LivenessStatus::Awaits(what),
-        }
-    }
+    awaits!(|check, view| {
+        let nodes = (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host));
+        check.describe_nonconvergence(nodes)
+    });
 }
 
 #[cfg(test)]
@@ -168,10 +161,11 @@ mod tests {
 
     #[test]
     fn violation_names_lagging_nodes() {
-        let text = group_progress(500, &[(500, Some(1)), (488, Some(2))])
+        let Finding { hosts, text } = group_progress(500, &[(500, Some(1)), (488, Some(2))])
             .describe_nonconvergence(0..3)
             .expect("not equal");
         assert_eq!(text, "n2 has applied 488 of 500, 12 to go; n3 has not recovered");
+        assert_eq!(hosts, [1, 2]);
         let all_behind =
             group_progress(500, &[(499, Some(1)), (499, Some(1))]).describe_nonconvergence(0..2);
         assert!(all_behind.is_some());
@@ -179,7 +173,7 @@ mod tests {
 
     #[test]
     fn different_logs_of_equal_length_do_not_converge() {
-        let text = group_progress(9, &[(9, Some(90)), (9, Some(91))])
+        let Finding { text, .. } = group_progress(9, &[(9, Some(90)), (9, Some(91))])
             .describe_nonconvergence(0..2)
             .expect("not equal");
         assert_eq!(text, "n2 and n1 differ at index 9");
@@ -197,7 +191,7 @@ mod tests {
             learner_mask: 0,
         };
         group.membership.record(0, config(3, 0b111));
-        let text = group.describe_nonconvergence(0..3).expect("the configuration is joint");
+        let text = group.describe_nonconvergence(0..3).expect("the configuration is joint").text;
         assert!(text.contains("is still joint") && text.contains("n2 has applied 4"));
         group.membership.record(0, config(4, 0));
         assert_eq!(group.describe_nonconvergence(0..3), None);
@@ -209,7 +203,7 @@ mod tests {
         check.groups.insert(0, group_progress(9, &[(9, Some(90)), (9, Some(90))]));
         check.on_exit(1);
         assert_eq!(
-            check.describe_nonconvergence(0..2).expect("n2 is down"),
+            check.describe_nonconvergence(0..2).expect("n2 is down").text,
             "the logs have not converged: n2 has not recovered"
         );
         assert_eq!(

@@ -11,7 +11,7 @@ use std::time::Duration;
 use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
@@ -140,13 +140,14 @@ impl Check for LeaderWithin {
         Ok(())
     }
 
-    fn standing(&self, view: &CheckView<'_>) -> LivenessStatus {
-        match self.wait_tracker.late_election_message() {
-            Some(late) => LivenessStatus::Awaits(late),
-            None if self.leadership.all_groups_have_leader(view) => LivenessStatus::Holds,
-            None => LivenessStatus::Awaits(self.no_leader_message(view)),
+    awaits!(|check, view| match check.wait_tracker.late_election_message() {
+        Some(text) => Some(Finding { hosts: Vec::new(), text }),
+        None if check.leadership.all_groups_have_leader(view) => None,
+        None => {
+            let hosts = (0..view.node_count()).collect();
+            Some(Finding { hosts, text: check.no_leader_message(view) })
         }
-    }
+    });
 
     /// The cluster has recovered even if its leader was elected too late.
     fn is_back(&self, view: &CheckView<'_>) -> Option<bool> {

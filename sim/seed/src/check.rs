@@ -465,6 +465,12 @@ pub trait Check: Send {
         LivenessStatus::Holds
     }
 
+    /// The hosts that [`Self::standing`] waits for. They become the hosts of the violation.
+    #[doc(hidden)]
+    fn awaited_hosts(&self, _view: &CheckView<'_>) -> Vec<usize> {
+        Vec::new()
+    }
+
     /// For `eventually` checks: whether the cluster has recovered from the final fault, even if it
     /// missed earlier deadlines. With `None`, the cluster counts as recovered if the property holds
     /// or is expected to fail.

@@ -157,8 +157,8 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// [`Self::hosts`], followed by the hosts that the first line names. Those are all that is known
-    /// of a liveness violation, because a check says only in words what it waits for.
+    /// [`Self::hosts`], followed by the hosts that the first line names. The line may quote a program,
+    /// and a user's liveness check can say only in words what it waits for.
     #[doc(hidden)]
     pub fn blamed_hosts(&self) -> Vec<&str> {
         let sentence = self.text.lines().next().unwrap_or_default();

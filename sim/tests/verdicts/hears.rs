@@ -34,6 +34,10 @@ impl Check for UnfilteredCheck {
         self.0.standing(view)
     }
 
+    fn awaited_hosts(&self, view: &CheckView<'_>) -> Vec<usize> {
+        self.0.awaited_hosts(view)
+    }
+
     fn is_back(&self, view: &CheckView<'_>) -> Option<bool> {
         self.0.is_back(view)
     }

@@ -74,11 +74,8 @@ impl RequestsSucceed {
             _ => return,
         };
         let client = view.host_name(host);
-        self.steady_state.report(
-            view,
-            code,
-            format!("`{} {}` of {client} {problem}", op.kind, op.key),
-        );
+        let text = format!("`{} {}` of {client} {problem}", op.kind, op.key);
+        self.steady_state.report(view, Some(host), code, text);
     }
 
     /// Checks a request whose time a client's connections show, because it printed no invocation.
@@ -87,7 +84,7 @@ impl RequestsSucceed {
         if self.limit.is_exceeded((view.now() - waited_ns).max(start), view.now()) {
             let text =
                 format!("{request} of {} took longer than {}", view.host_name(host), self.limit);
-            self.steady_state.report(view, "slow", text);
+            self.steady_state.report(view, Some(host), "slow", text);
         }
     }
 }

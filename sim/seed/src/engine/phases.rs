@@ -430,7 +430,9 @@ impl Engine {
         }
         let view = CheckView { world: &world, host_roles: &history.host_roles };
         let kind = adjust_kind(active_check.check.violation_kind(&view));
-        let violation = Violation { check, at_ns: world.now(), hosts: Vec::new(), text };
+        let hosts = active_check.check.awaited_hosts(&view).into_iter();
+        let hosts = hosts.map(|host| view.host_name(host).to_string()).collect();
+        let violation = Violation { check, at_ns: world.now(), hosts, text };
         history.push_violation(violation, kind);
     }
 
