@@ -9,7 +9,6 @@
 //! layout or the claims have changed.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use kernel::claims::ClaimRow;
 use kernel::claims::layout::{ReportLayout, ReportTable};
@@ -20,6 +19,7 @@ use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::glossary::require_defined_headings;
 use report::interrupt::InterruptHandler;
+use report::table::table_row;
 
 use super::markdown::markdown_table;
 use super::stamp::format_provenance_line;
@@ -90,9 +90,7 @@ pub(super) fn generate_report_page(
         layout.title,
         format_provenance_line(session, &format!("update-results {name}")),
         session.registry.launch_command(),
-        format_verdict_totals(&scores.rows.iter().collect::<Vec<_>>())
-            .trim_end()
-            .replace('\n', "  \n"),
+        render_totals(&scores),
     );
     for table in &layout.tables {
         page.push_str(&format!(
@@ -119,6 +117,10 @@ pub(super) fn generate_report_page(
     Ok(Some(format!("{page}\n{section}")))
 }
 
+fn render_totals(scores: &ClaimScores) -> String {
+    format_verdict_totals(&Vec::from_iter(&scores.rows)).trim_end().replace('\n', "  \n")
+}
+
 /// Renders the table of all rows with the constants that they depend on, followed by the totals and
 /// the runs.
 fn render_all_rows(scores: &ClaimScores) -> String {
@@ -138,29 +140,22 @@ fn render_all_rows(scores: &ClaimScores) -> String {
     };
     let line = |r: &ScoredRow| {
         let (simulated, interval) = r.format_value_and_interval();
-        let claim = &r.row.claim;
-        let value = &r.row.value;
-        let note = &r.row.note;
-        let labels = [r.row.provenance.keyword(), r.row.role.keyword()];
-        let constants = r.profile_constants.join(", ");
-        let cells: [&str; 10] = [
+        table_row([
             &r.row.row,
-            claim,
-            value,
+            &r.row.claim,
+            &r.row.value,
             &simulated,
             &interval,
-            labels[0],
-            labels[1],
-            &constants,
+            r.row.provenance.keyword(),
+            r.row.role.keyword(),
+            &r.profile_constants.join(", "),
             r.verdict.keyword(),
-            note,
-        ];
-        cells.map(str::to_string).to_vec()
+            &r.row.note,
+        ])
     };
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
-    let all: Vec<&ScoredRow> = scores.rows.iter().collect();
     let mut text = format!("\n## All rows\n\n{}", markdown_table(&columns, &lines));
-    text.push_str(&format!("\n{}\n", format_verdict_totals(&all).trim_end().replace('\n', "  \n")));
+    text.push_str(&format!("\n{}\n", render_totals(scores)));
     let heads = const {
         require_defined_headings(["scenario", "seeds", "checks", "virtual time of polls"])
     };
@@ -177,9 +172,7 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
     let mut inputs = layout.to_string();
     let line = |r: &ScoredRow| {
         let (simulated, interval) = r.format_value_and_interval();
-        let cells: [&str; 5] =
-            [&r.row.row, &r.row.value, &simulated, &interval, r.verdict.keyword()];
-        cells.map(str::to_string).to_vec()
+        table_row([&r.row.row, &r.row.value, &simulated, &interval, r.verdict.keyword()])
     };
     for r in &scores.rows {
         let row = &r.row;
@@ -190,7 +183,6 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
     let lines: Vec<Vec<String>> = scores.rows.iter().map(line).collect();
     let heads =
         const { require_defined_headings(["row", "report", "simulated", "p5..p95", "verdict"]) };
-    let Range { start, end } = 0..QUICK_CHECK_SEEDS;
     let scales: BTreeSet<u64> = scores.rows.iter().map(|r| r.scenario.head.scale).collect();
     let models: String = scales
         .iter()
@@ -198,7 +190,7 @@ fn render_quick_check_section(layout: &str, scores: &ClaimScores) -> String {
         .map(|scale| format!(" Scaled-down scenarios run at their reduced size, 1:{scale}."))
         .collect();
     format!(
-        "{QUICK_CHECK_HEADING}\n\nSeeds {start}..{end} of each scenario, which `update-results --check` \
+        "{QUICK_CHECK_HEADING}\n\nSeeds 0..{QUICK_CHECK_SEEDS} of each scenario, which `update-results --check` \
          reruns. The hash of the layout and claims is {}.{models}\n\n{}",
         short_hash(inputs.as_bytes()),
         markdown_table(&heads, &lines)
