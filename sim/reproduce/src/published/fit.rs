@@ -46,8 +46,6 @@ pub(super) struct ProfileFit {
     pub profile_name: String,
     pub scenario_name: String,
     pub constants: Vec<FittedConstant>,
-    /// The constants as overrides of scenario keys.
-    setting_overrides: Vec<(String, String)>,
     pub fitted_row_names: BTreeSet<String>,
     pub trial_count: usize,
 }
@@ -56,6 +54,13 @@ pub(super) struct FittedConstant {
     pub name: String,
     pub original_value: String,
     pub fitted_value: String,
+}
+
+impl FittedConstant {
+    /// The fitted value, as an override of a scenario key.
+    fn setting_override(&self) -> (String, String) {
+        (format!("profile.{}.value", self.name), self.fitted_value.clone())
+    }
 }
 
 /// The constants to fit, and the rows to fit them on.
@@ -121,17 +126,15 @@ impl FitProblem {
         })
     }
 
-    /// Returns the value of each constant at the given percentage of the profile's value.
-    fn scaled_constant_values(&self, percent: &[u64]) -> Vec<String> {
-        let value = |(c, p): (&Constant, &u64)| {
-            scale_constant(&c.value, *p).map_or_else(|| c.value.clone(), |(value, _)| value)
+    /// Returns each constant at the given percentage of the profile's value.
+    fn scaled_constants(&self, percent: &[u64]) -> Vec<FittedConstant> {
+        let scale = |(c, p): (&Constant, &u64)| FittedConstant {
+            name: c.name.clone(),
+            original_value: c.value.clone(),
+            fitted_value: scale_constant(&c.value, *p)
+                .map_or_else(|| c.value.clone(), |(value, _)| value),
         };
-        self.constants.iter().zip(percent).map(value).collect()
-    }
-
-    fn setting_overrides(&self, percent: &[u64]) -> Vec<(String, String)> {
-        let keys = self.constants.iter().map(|c| format!("profile.{}.value", c.name));
-        keys.zip(self.scaled_constant_values(percent)).collect()
+        self.constants.iter().zip(percent).map(scale).collect()
     }
 
     /// Returns the fit error: the sum of `ln(simulated / published)` squared over all targets.
@@ -160,12 +163,9 @@ pub(super) fn fit_constants(
     let mut trial_count = 0;
     let mut evaluate = |points: &[Vec<u64>]| -> Result<Option<Vec<f64>>, Error> {
         let order = |point: &Vec<u64>| {
-            ScenarioSeeds::new(
-                session,
-                scenario_name,
-                problem.setting_overrides(point),
-                0..SEEDS_PER_TRIAL,
-            )
+            let constants = problem.scaled_constants(point);
+            let sets = constants.iter().map(FittedConstant::setting_override).collect();
+            ScenarioSeeds::new(session, scenario_name, sets, 0..SEEDS_PER_TRIAL)
         };
         let orders: Vec<ScenarioSeeds> = points.iter().map(order).collect::<Result<_, _>>()?;
         trial_count += points.len();
@@ -207,25 +207,11 @@ pub(super) fn fit_constants(
         );
         return Err(Error::invalid_data(text));
     }
-    let setting_overrides = problem.setting_overrides(&current);
-    let values = problem.scaled_constant_values(&current);
-    let profile_name = problem.scenario.head.profile.0.clone();
-    let constants = problem.constants.iter().zip(values);
-    let constants = constants
-        .map(|(c, fitted_value)| FittedConstant {
-            name: c.name.clone(),
-            original_value: c.value.clone(),
-            fitted_value,
-        })
-        .collect();
-    let scenario = scenario_name.to_string();
-    let fitted_row_names = problem.fitted_row_names;
     Ok(Some(ProfileFit {
-        profile_name,
-        scenario_name: scenario,
-        constants,
-        setting_overrides,
-        fitted_row_names,
+        profile_name: problem.scenario.head.profile.0.clone(),
+        scenario_name: scenario_name.to_string(),
+        constants: problem.scaled_constants(&current),
+        fitted_row_names: problem.fitted_row_names,
         trial_count,
     }))
 }
@@ -240,7 +226,7 @@ impl ProfileFit {
                 .setting_overrides
                 .entry(scenario.name.clone())
                 .or_default()
-                .extend(self.setting_overrides.clone());
+                .extend(self.constants.iter().map(FittedConstant::setting_override));
         }
     }
 
@@ -312,14 +298,8 @@ mod tests {
         let profile_name = "p".to_string();
         let scenario_name = "s".to_string();
         let fitted_row_names = BTreeSet::from(["000: B".to_string()]);
-        let fitted = ProfileFit {
-            profile_name,
-            scenario_name,
-            constants,
-            setting_overrides: Vec::new(),
-            fitted_row_names,
-            trial_count: 3,
-        };
+        let fitted =
+            ProfileFit { profile_name, scenario_name, constants, fitted_row_names, trial_count: 3 };
         let text = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"3ms\"\n\
                     fitted_on = [\n    \"000: A\",\n]\n[clock]\nvalue = \"0\"\n";
         let expected = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"4ms\"\n\
