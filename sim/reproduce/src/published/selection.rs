@@ -40,6 +40,14 @@ pub(crate) struct ClaimSelection<'a> {
     pub reusable_runs: RunsByScenario,
 }
 
+/// Returns the names of the scenarios whose runs a row of `scenario` is scored on.
+fn operand_scenarios<'a>(scenario: &'a Scenario, row: &'a ClaimRow) -> Vec<&'a str> {
+    let SimulatedQuantity::Order(operands, _) = &row.simulated else {
+        return vec![scenario.name.as_str()];
+    };
+    operands.iter().map(|(other, _)| other.as_deref().unwrap_or(&scenario.name)).collect()
+}
+
 impl ClaimSelection<'_> {
     /// Loads every scenario, validates all claims, and selects the rows of a report or of a
     /// scenario.
@@ -118,27 +126,11 @@ impl ClaimSelection<'_> {
 
     /// The scenarios that the rows need, by name.
     pub fn required_scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
-        let mut names = BTreeSet::new();
-        for (scenario, row) in &self.rows {
-            match &row.simulated {
-                SimulatedQuantity::Order(operands, _) => {
-                    let name = |(s, _): &(Option<String>, String)| s.clone();
-                    names.extend(operands.iter().map(|o| name(o).unwrap_or(scenario.name.clone())));
-                }
-                _ => {
-                    names.insert(scenario.name.clone());
-                }
-            }
-        }
-        let find = |name: String| {
-            let scenario = self
-                .all_scenarios
-                .iter()
-                .find(|s| s.name == name)
-                .expect("the audit checked that the scenario exists");
-            (name, scenario)
+        let find = |name: &str| {
+            let scenario = self.all_scenarios.iter().find(|s| s.name == name);
+            (name.to_string(), scenario.expect("the audit checked that the scenario exists"))
         };
-        names.into_iter().map(find).collect()
+        self.rows.iter().flat_map(|(s, row)| operand_scenarios(s, row)).map(find).collect()
     }
 
     /// Returns the name or path to load a scenario with.
@@ -159,10 +151,7 @@ impl ClaimSelection<'_> {
         let mut reused = Vec::new();
         for (name, scenario) in &scenarios {
             let referring_rows = self.rows.iter().filter(|(s, row)| {
-                let SimulatedQuantity::Order(operands, _) = &row.simulated else {
-                    return s.name == *name;
-                };
-                s.name == *name || operands.iter().any(|(other, _)| other.as_ref() == Some(name))
+                s.name == *name || operand_scenarios(s, row).contains(&name.as_str())
             });
             let ends = referring_rows.map(|(s, _)| seeds(s).end);
             let range = seeds(scenario).start..ends.max().unwrap_or_default();

@@ -5,7 +5,7 @@
 //! the ratio of its last median to its first is used. Random streams are keyed, so both runs see
 //! the same jitter and workload, and four seeds suffice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) struct ProfileConstantId {
 pub(super) struct Sensitivity {
     pub seed_range: Range<u64>,
     /// The perturbed constants, sorted.
-    pub constants: Vec<ProfileConstantId>,
+    pub constants: BTreeSet<ProfileConstantId>,
     elasticities: BTreeMap<(ProfileConstantId, String), f64>,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn measure_sensitivity(
     let session = model.session;
     let mut steps = Vec::new();
     let mut orders = Vec::new();
-    let mut constants = Vec::new();
+    let mut constants = BTreeSet::new();
     for (name, scenario) in &model.required_scenarios() {
         let charged =
             runs_by_scenario.get(name).map(|runs| runs.charged_work_kinds()).unwrap_or_default();
@@ -103,15 +103,12 @@ pub(super) fn measure_sensitivity(
                     }
                 }
             }
-            if !constants.contains(&id) {
-                constants.push(id);
-            }
+            constants.insert(id);
         }
     }
     let Some(runs) = run_scenario_batch(session, "sensitivity", &orders, jobs, interrupt)? else {
         return Ok(None);
     };
-    constants.sort();
     let mut changed: BTreeMap<(ProfileConstantId, usize), (RunsByScenario, f64)> = BTreeMap::new();
     for (step, runs) in steps.into_iter().zip(runs) {
         let slot = changed.entry((step.constant, step.percent_index)).or_default();
