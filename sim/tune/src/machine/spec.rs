@@ -76,35 +76,18 @@ impl MachineProfileSpec {
         Ok(constants)
     }
 
-    /// Returns the overrides, as for `--set`, that make `scenario` run on this hardware.
-    pub fn scenario_overrides(
-        &self,
-        session: &Session,
-        scenario: &str,
-    ) -> Result<Vec<(String, String)>, Error> {
-        self.overrides_after(session, scenario, &[])
-    }
-
-    /// Like [`Self::scenario_overrides`], for the scenario of `study` with the keys that the study
-    /// sets in every cell.
+    /// Returns the overrides, as for `--set`, that make the scenario of `study` run on this
+    /// hardware. They follow the keys that the study sets in every cell.
     pub fn study_overrides(
         &self,
         session: &Session,
         study: &Study,
     ) -> Result<Vec<(String, String)>, Error> {
-        self.overrides_after(session, &study.scenario, &study.sets)
-    }
-
-    fn overrides_after(
-        &self,
-        session: &Session,
-        scenario: &str,
-        earlier_sets: &[(String, String)],
-    ) -> Result<Vec<(String, String)>, Error> {
         let mut sets: Vec<_> =
             self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let original = session.load_scenario(scenario, earlier_sets)?;
-        let moved = session.load_scenario(scenario, &[earlier_sets, &sets].concat())?;
+        let original = session.load_scenario(&study.scenario, &study.sets)?;
+        let moved =
+            session.load_scenario(&study.scenario, &[study.sets.as_slice(), &sets].concat())?;
         let missing_costs: Vec<&str> = work_kinds_with_cpu_cost(&original)
             .difference(&work_kinds_with_cpu_cost(&moved))
             .copied()
