@@ -10,7 +10,8 @@ use host::unit::Size;
 use kernel::profile::Hardware;
 
 use super::system::{
-    CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice, ceil_ms,
+    CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms,
+    timings_with_two_heartbeats,
 };
 use crate::machine::round_trip_at_quantile;
 use crate::machine::shape::P50_PPM;
@@ -24,15 +25,7 @@ pub const ETCD: TunableSystem = TunableSystem {
     name: "etcd",
     default_timing: etcd_timing(100, 1_000),
     value_size_max: Size(1_572_864),
-    timings_to_try: || {
-        TIMEOUTS_TO_TRY_MS
-            .iter()
-            .flat_map(|ms| {
-                [10, HEARTBEATS_PER_TIMEOUT_MIN]
-                    .map(|heartbeats_per_timeout| etcd_timing(ms / heartbeats_per_timeout, *ms))
-            })
-            .collect()
-    },
+    timings_to_try: || timings_with_two_heartbeats(etcd_timing),
     parse_timing,
     setting_columns: |t| {
         vec![

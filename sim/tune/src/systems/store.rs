@@ -8,8 +8,8 @@ use host::unit::{Size, show_duration, show_duration_range};
 use kernel::profile::Hardware;
 
 use super::system::{
-    CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice, ceil_ms,
-    parse_timeout_ms,
+    CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, parse_timeout_ms,
+    timings_with_two_heartbeats,
 };
 use crate::machine::load::VALUE_BYTES_MAX;
 use crate::machine::shape::P50_PPM;
@@ -20,15 +20,7 @@ pub const WAVETANK_STORE: TunableSystem = TunableSystem {
     name: "store",
     default_timing: timing_from_ms(75, 150),
     value_size_max: Size(VALUE_BYTES_MAX),
-    timings_to_try: || {
-        TIMEOUTS_TO_TRY_MS
-            .iter()
-            .flat_map(|ms| {
-                [10, 5]
-                    .map(|heartbeats_per_timeout| timing_from_ms(ms / heartbeats_per_timeout, *ms))
-            })
-            .collect()
-    },
+    timings_to_try: || timings_with_two_heartbeats(timing_from_ms),
     parse_timing,
     setting_columns: |t| {
         vec![
