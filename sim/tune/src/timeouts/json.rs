@@ -100,11 +100,8 @@ impl TimeoutTuningResult {
             provisional: self.is_provisional(),
             rate: self.target.client_pacing().total_writes_per_sec,
             recommended: round.best().map(to_json),
-            today: to_json(round.evaluation_of(round.current_timing)),
-            advised: round
-                .vendor_advice
-                .shortest_timing
-                .map(|timing| to_json(round.evaluation_of(timing))),
+            today: to_json(round.current()),
+            advised: round.advised().map(to_json),
             advice: &round.vendor_advice.text,
             unseen_per_month: self.undetected_elections_bound(),
             troubles: self.target.all_disruptions().iter().map(trouble).collect(),

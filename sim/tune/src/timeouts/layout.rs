@@ -12,8 +12,8 @@ use report::table::table_row;
 
 use super::case::TestCondition;
 use super::outcome::{MIN_RELIABLE_SEEDS, TimeoutTuningResult};
-use super::search::{SearchRoundResult, recovery_ms_with_bounds};
-use super::trial::{Measurement, TestConditionResult, TimingEvaluation};
+use super::search::recovery_ms_with_bounds;
+use super::trial::{Measurement, TimingEvaluation};
 use crate::machine::ClusterAndWriteLoad;
 
 const NO_LEADER_AXIS_LABEL: &str = "time without a leader after a crash, s";
@@ -170,14 +170,14 @@ impl TimeoutTuningResult {
              had {}. Its figures come from {measured_seeds} seeds. More seeds may need a longer \
              timeout, so run `tune` with the changed input before you use a row.",
             round.sensitivity_seed_count,
-            round.seed_range.end - round.seed_range.start
+            round.seed_count()
         );
         vec![SectionPart::Table(rows, 1), SectionPart::Text(note)]
     }
 
     fn recommendation_section(&self) -> Vec<SectionPart> {
         let system = self.target.system;
-        let current = self.last_round.evaluation_of(self.last_round.current_timing);
+        let current = self.last_round.current();
         let Some(best) = self.last_round.best() else {
             let longest = self.last_round.evaluations.last().unwrap_or(current);
             let text = if self.last_round.evaluations.iter().any(TimingEvaluation::is_stable) {
@@ -289,16 +289,13 @@ impl TimeoutTuningResult {
     /// Returns the recommended, current and advised settings with their labels, omitting any that
     /// do not exist.
     fn labelled_settings(&self) -> Vec<(&'static str, &TimingEvaluation)> {
-        let SearchRoundResult { current_timing, vendor_advice, .. } = &self.last_round;
         let current_label = if self.current_is_default { "current (default)" } else { "current" };
         let all = [
-            ("recommended", self.last_round.best().map(|best| best.timing)),
-            (current_label, Some(*current_timing)),
-            ("advised", vendor_advice.shortest_timing),
+            ("recommended", self.last_round.best()),
+            (current_label, Some(self.last_round.current())),
+            ("advised", self.last_round.advised()),
         ];
-        all.into_iter()
-            .filter_map(|(name, timing)| Some((name, self.last_round.evaluation_of(timing?))))
-            .collect()
+        all.into_iter().filter_map(|(name, evaluation)| Some((name, evaluation?))).collect()
     }
 
     fn trade_offs_section(&self) -> Vec<SectionPart> {
@@ -314,10 +311,7 @@ impl TimeoutTuningResult {
             " Write latency is measured without faults, by clients one round trip away.",
             |_| "",
         );
-        let shown = self
-            .last_round
-            .best()
-            .unwrap_or(self.last_round.evaluation_of(self.last_round.current_timing));
+        let shown = self.last_round.best().unwrap_or(self.last_round.current());
         let calm = shown.fault_free_elections;
         let note = format!(
             "Values are means with 95% confidence intervals; ~ marks one from too few runs for an \
@@ -353,22 +347,15 @@ impl TimeoutTuningResult {
                     &format_significant(disruption.per_month),
                 ]),
             };
-            let format_result = |TestConditionResult {
-                                     unstable_seeds: lost,
-                                     seed_count: seeds,
-                                     longest_ack_gap_ms: no_ack,
-                                 }: &TestConditionResult| {
-                let no_ack_secs = no_ack.as_ref().map_or("-".into(), |gap| {
+            for (_, evaluation) in &named {
+                let result = &evaluation.condition_results[index];
+                let no_ack_secs = result.longest_ack_gap_ms.as_ref().map_or("-".into(), |gap| {
                     let prefix = if gap.is_lower_bound { ">=" } else { "" };
                     format!("{prefix}{:.2}", gap.summary.mean / 1e3)
                 });
-                format!("{}/{seeds} ({no_ack_secs} s)", lost.len())
-            };
-            line.extend(
-                named
-                    .iter()
-                    .map(|(_, evaluation)| format_result(&evaluation.condition_results[index])),
-            );
+                let lost = result.unstable_seeds.len();
+                line.push(format!("{lost}/{} ({no_ack_secs} s)", result.seed_count));
+            }
             rows.push(line);
         }
         let note = "Each cell shows the seeds that had an election, and how long no write was \
@@ -407,14 +394,7 @@ impl TimeoutTuningResult {
 
     fn vendor_advice_section(&self) -> Vec<SectionPart> {
         let mut parts = vec![SectionPart::Text(self.last_round.vendor_advice.text.clone())];
-        let Some(advised) = self
-            .last_round
-            .vendor_advice
-            .shortest_timing
-            .map(|timing| self.last_round.evaluation_of(timing))
-        else {
-            return parts;
-        };
+        let Some(advised) = self.last_round.advised() else { return parts };
         let Some(best) = self.last_round.best().filter(|_| advised.is_stable()) else {
             parts.extend(self.explain_instability("That is too short here. It", advised));
             return parts;

@@ -36,7 +36,7 @@ impl TimeoutTuningResult {
     }
 
     pub(super) fn is_provisional(&self) -> bool {
-        self.last_round.seed_range.end - self.last_round.seed_range.start < MIN_RELIABLE_SEEDS
+        self.last_round.seed_count() < MIN_RELIABLE_SEEDS
     }
 
     /// Finds the test in which these settings had an election in the most seeds. Returns a phrase
@@ -80,16 +80,8 @@ impl TimeoutTuningResult {
     /// Returns the 95% upper confidence bound on the monthly elections that disruptions cause, for
     /// settings that had none in any seed.
     pub(super) fn undetected_elections_bound(&self) -> f64 {
-        let fraction = 1.0
-            - 0.05f64.powf(
-                1.0 / (self.last_round.seed_range.end - self.last_round.seed_range.start) as f64,
-            );
-        fraction
-            * self
-                .target
-                .all_disruptions()
-                .iter()
-                .map(|disruption| disruption.per_month)
-                .sum::<f64>()
+        let fraction = 1.0 - 0.05f64.powf(1.0 / self.last_round.seed_count() as f64);
+        let disruptions = self.target.all_disruptions();
+        fraction * disruptions.iter().map(|disruption| disruption.per_month).sum::<f64>()
     }
 }

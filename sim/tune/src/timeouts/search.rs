@@ -45,6 +45,20 @@ impl SearchRoundResult {
             .min_by(|a, b| recovery_ms_with_bounds(a)[0].total_cmp(&recovery_ms_with_bounds(b)[0]))
     }
 
+    /// The evaluation of the user's current settings.
+    pub fn current(&self) -> &TimingEvaluation {
+        self.evaluation_of(self.current_timing)
+    }
+
+    /// The evaluation of the settings that the system's developers advise, if they give any.
+    pub fn advised(&self) -> Option<&TimingEvaluation> {
+        self.vendor_advice.shortest_timing.map(|timing| self.evaluation_of(timing))
+    }
+
+    pub fn seed_count(&self) -> u64 {
+        self.seed_range.end - self.seed_range.start
+    }
+
     /// Returns the index of an evaluation of the best, current or advised settings that has not yet
     /// used all seeds.
     fn index_needing_more_seeds(&self) -> Option<usize> {
@@ -53,7 +67,7 @@ impl SearchRoundResult {
             Some(self.current_timing),
             self.vendor_advice.shortest_timing,
         ];
-        let seed_count = (self.seed_range.end - self.seed_range.start) as usize;
+        let seed_count = self.seed_count() as usize;
         self.evaluations.iter().position(|evaluation| {
             named.contains(&Some(evaluation.timing)) && evaluation.seed_count() < seed_count
         })
@@ -61,7 +75,7 @@ impl SearchRoundResult {
 
     /// Returns the evaluation of `timing`. Panics if there is none; the current and advised
     /// settings always have one.
-    pub fn evaluation_of(&self, timing: RaftTiming) -> &TimingEvaluation {
+    fn evaluation_of(&self, timing: RaftTiming) -> &TimingEvaluation {
         self.evaluations
             .iter()
             .find(|evaluation| evaluation.timing == timing)
