@@ -44,6 +44,13 @@ pub fn truncate_line(text: &str, max_chars: usize) -> String {
     format!("{}..", head.trim_end())
 }
 
+/// Wraps the first line of `text`. Any further lines are a program's output, and are only indented.
+pub(crate) fn wrap_first_line(text: &str, indent: usize, width: usize) -> String {
+    let mut lines = text.lines();
+    let sentence = wrap_text(lines.next().unwrap_or_default(), indent, width);
+    lines.fold(sentence, |all, line| format!("{all}{:indent$}  {line}\n", ""))
+}
+
 /// Wraps text into indented lines of at most `width` characters.
 pub fn wrap_text(text: &str, indent: usize, width: usize) -> String {
     let pad = " ".repeat(indent);

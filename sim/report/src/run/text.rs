@@ -31,7 +31,7 @@ use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::run::death;
 use crate::run::idle;
 use crate::run::timeline;
-use crate::table::{render_table, table_row, with_row_notes, wrap_text};
+use crate::table::{render_table, table_row, with_row_notes, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
 use crate::text::{format_seconds, humanise_units};
 use host::text::shell_quote;
@@ -467,13 +467,8 @@ pub fn format_ppm_as_percent(ppm: u64) -> String {
 
 /// Renders the time and the message of a violation. Lines after the first are a program's output.
 fn violation_message(v: &Violation, indent: usize) -> String {
-    let mut lines = v.text.lines();
     let verb = if v.check == death::BUILT_IN_CHECK { "failed" } else { "violated" };
-    let sentence =
-        format!("{verb} at {}: {}", format_seconds(v.at_ns), lines.next().unwrap_or_default());
-    lines.fold(wrap_text(&sentence, indent, 100), |all, line| {
-        format!("{all}{:indent$}  {line}\n", "")
-    })
+    wrap_first_line(&format!("{verb} at {}: {}", format_seconds(v.at_ns), v.text), indent, 100)
 }
 
 /// Returns a verdict in upper case, such as `NOT SHOWN`.

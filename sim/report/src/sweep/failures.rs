@@ -6,7 +6,7 @@ use super::summary::SweepSummary;
 use crate::run::death::{BUILT_IN_CHECK, class_label, describe};
 use crate::run::labels::HostLabels;
 use crate::run::text::format_labelled;
-use crate::table::wrap_text;
+use crate::table::wrap_first_line;
 use crate::terminal::ColourMode;
 use crate::text::count_with_noun;
 
@@ -82,11 +82,8 @@ impl SweepSummary<'_> {
         let shown_reason = failed_seed.rerun_shows_violation().then_some(reason);
         if let Some(reason) = failed_seed.unreplayable_reason.as_ref().or(shown_reason) {
             let reason = describe(reason, death.as_ref());
-            let mut lines = reason.lines();
-            let sentence =
-                HostLabels::of(&self.scenario).label_subject(lines.next().unwrap_or_default());
-            text += &wrap_text(&sentence, 8, 120);
-            text.extend(lines.map(|line| format!("          {line}\n")));
+            text +=
+                &wrap_first_line(&HostLabels::of(&self.scenario).label_subject(&reason), 8, 120);
         }
         let seeds = &failures.seeds;
         let named: Vec<String> =

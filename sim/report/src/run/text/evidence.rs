@@ -8,7 +8,7 @@ use kernel::evidence::{CheckEvidence, ViolationOperation};
 use kernel::outcome::{Outcome, Verdict};
 
 use crate::run::idle;
-use crate::table::{render_table, table_row, wrap_text};
+use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
 use crate::text::{count_with_noun, format_seconds};
 
@@ -112,8 +112,5 @@ pub fn render_involved_ops(evidence: &CheckEvidence, is_complete: bool) -> Optio
 /// Renders `label: text`. The first line is wrapped; any further lines are a program's output, and
 /// are only indented.
 pub fn format_labelled(label: &str, text: &str) -> String {
-    let mut lines = text.lines();
-    let sentence =
-        wrap_text(&format!("{label}: {}", lines.next().unwrap_or_default()), 2, WRAP_WIDTH);
-    lines.fold(sentence, |all, line| format!("{all}    {line}\n"))
+    wrap_first_line(&format!("{label}: {text}"), 2, WRAP_WIDTH)
 }
