@@ -2,9 +2,11 @@
 //! scripts. Its Content Security Policy forbids all network requests, so opening a report leaks
 //! nothing. Text, tables and commands are readable without scripts.
 
+use kernel::outcome::Verdict;
 use serde::Serialize;
 
 use super::markup::{Html, escaped_text};
+use crate::terminal::ColourMode;
 
 const BASE_CSS: &str = include_str!("sheet.css");
 const BASE_JS: &str = include_str!("sheet.js");
@@ -21,6 +23,25 @@ pub enum VerdictSeverity {
     Warn,
     /// A failure.
     Bad,
+}
+
+impl VerdictSeverity {
+    pub(crate) fn of(verdict: Verdict) -> VerdictSeverity {
+        match verdict {
+            Verdict::Pass | Verdict::Shown => VerdictSeverity::Good,
+            Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
+            Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
+        }
+    }
+
+    /// Colours `text` for the terminal.
+    pub(crate) fn paint(self, text: &str, colour: ColourMode) -> String {
+        match self {
+            VerdictSeverity::Good => colour.good(text),
+            VerdictSeverity::Warn => colour.warn(text),
+            VerdictSeverity::Bad => colour.bad(text),
+        }
+    }
 }
 
 /// Serialises `value` as JSON that is safe inside a `script` element.

@@ -3,7 +3,6 @@
 //! recording has a fixed size limit; the recording is trimmed to the space that is left.
 
 use kernel::evidence::ViolationOperation;
-use kernel::outcome::Verdict;
 use kernel::run::format_metric;
 use serde::Serialize;
 
@@ -15,10 +14,9 @@ use crate::html::{
     sortable_table,
 };
 use crate::run::record::{RunRecording, faults_with_end_times};
-use crate::run::text::{RunReport, fault_table_cells, listed_metrics, verdict_label};
+use crate::run::text::{RunReport, fault_table_cells, listed_metrics};
 use crate::run::timeline;
 use crate::text::{format_seconds, truncate_with_ellipsis};
-use host::text::shell_quote;
 
 /// The maximum size of the HTML file, excluding the programs' logs.
 const HTML_BYTES_MAX: usize = 1_990_000;
@@ -52,16 +50,7 @@ pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -
 
 fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
     let o = report.outcome;
-    let severity = match o.verdict {
-        Verdict::Pass | Verdict::Shown => VerdictSeverity::Good,
-        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
-        Verdict::Fail | Verdict::Flaky => VerdictSeverity::Bad,
-    };
     let death = report.evidence.death.as_ref();
-    let class = o
-        .class
-        .map(|class| format!("  {}", death::class_label(class.word(), death)))
-        .unwrap_or_default();
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&report.override_args)]);
@@ -80,7 +69,7 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
         }
     };
     HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
-        .with_badge(severity, &format!("{}{class}", verdict_label(o.verdict)))
+        .with_badge(VerdictSeverity::of(o.verdict), &report.verdict_and_class())
         .with_intro(Html::element(
             "span",
             "soft",
@@ -93,17 +82,9 @@ fn render_rerun_commands(report: &RunReport<'_>) -> Html {
     if let Some(command) = report.test_command {
         return copyable_command(command);
     }
-    let o = report.outcome;
-    let program = report.registry.launch_command();
-    let scenario_arg = shell_quote(report.scenario_arg);
-    let verbs: &[&str] = if o.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
-    let command_for = |verb| {
-        copyable_command(&format!(
-            "{program} {verb} {scenario_arg} --seed {}{}",
-            o.seed, report.override_args
-        ))
-    };
-    verbs.iter().map(command_for).collect()
+    let verbs: &[&str] =
+        if report.outcome.class.is_some() { &["run", "shrink", "cause"] } else { &["run"] };
+    verbs.iter().map(|verb| copyable_command(&report.subcommand_line(verb))).collect()
 }
 
 /// Renders the metrics that the scenario lists, beside those of its fix.
@@ -191,15 +172,12 @@ fn build_diagram_data<'a>(report: &RunReport<'a>) -> DiagramData<'a> {
         );
         DiagramFault { at: fault.at, until: to_ns, word: &fault.kind, hosts: &fault.hosts, about }
     });
-    let violations = o.violations.iter().map(|v| {
-        let check = report.registry.check(v.check.split('(').next().unwrap_or_default());
-        DiagramViolation {
-            at: v.at_ns,
-            word: &v.check,
-            hosts: &v.hosts,
-            claim: check.map(|c| c.about),
-            about: truncate_with_ellipsis(&v.text, MESSAGE_CHARS_MAX),
-        }
+    let violations = o.violations.iter().map(|v| DiagramViolation {
+        at: v.at_ns,
+        word: &v.check,
+        hosts: &v.hosts,
+        claim: report.invariant_of(v),
+        about: truncate_with_ellipsis(&v.text, MESSAGE_CHARS_MAX),
     });
     DiagramData {
         end: o.virtual_ns,

@@ -28,6 +28,7 @@ use kernel::scenario::{Scenario, Symptom};
 
 use super::labels::HostLabels;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
+use crate::html::VerdictSeverity;
 use crate::run::death;
 use crate::run::idle;
 use crate::run::timeline;
@@ -198,16 +199,6 @@ impl<'a> RunReport<'a> {
         parts.join("\n")
     }
 
-    /// Renders how much was checked, and which violations were excused.
-    pub(crate) fn render_checked_summary(&self) -> String {
-        evidence::render_what_was_tested(self.outcome, self.evidence, self.colour_mode)
-    }
-
-    /// Renders why the run is `vacuous` or `unknown`.
-    pub(crate) fn render_why_inconclusive(&self) -> String {
-        evidence::render_why_inconclusive(self.outcome, self.evidence)
-    }
-
     /// Renders only the start of the report: the verdict, and the violation that decided it.
     pub fn render_verdict_header(&self) -> String {
         let violation = self.deciding_violation().map(|v| self.render_violation(v));
@@ -218,7 +209,8 @@ impl<'a> RunReport<'a> {
         let o = self.outcome;
         let left = format!("{}   seed {}  {}", o.scenario, o.seed, self.override_args);
         let left = left.trim_end();
-        let verdict = coloured_verdict(o, self.evidence, self.colour_mode);
+        let verdict =
+            VerdictSeverity::of(o.verdict).paint(&self.verdict_and_class(), self.colour_mode);
         let title = &self.scenario.head.title.0;
         let checked = self.render_checked_summary();
         let mut head = format!("{left:<VERDICT_COLUMN$}  {verdict}\n{checked}");
@@ -239,6 +231,13 @@ impl<'a> RunReport<'a> {
         }
     }
 
+    /// The verdict, followed by the class of the failure if there is one.
+    pub(crate) fn verdict_and_class(&self) -> String {
+        let word = verdict_label(self.outcome.verdict);
+        let Some(class) = self.outcome.class else { return word };
+        format!("{word}  {}", death::class_label(class.word(), self.evidence.death.as_ref()))
+    }
+
     /// Returns the violation that decides the verdict: the first that is not an expected symptom.
     pub(crate) fn deciding_violation(&self) -> Option<&Violation> {
         self.outcome.class?;
@@ -249,7 +248,7 @@ impl<'a> RunReport<'a> {
         self.outcome.violations.iter().find(|v| !expected(&v.check))
     }
 
-    fn invariant_of(&self, violation: &Violation) -> Option<&'static str> {
+    pub(crate) fn invariant_of(&self, violation: &Violation) -> Option<&'static str> {
         Some(self.registry.check(violation.check.split('(').next()?)?.about)
     }
 
@@ -440,8 +439,8 @@ impl<'a> RunReport<'a> {
         if let Some(fix) = self.fix_outcome {
             rows.push(table_row([
                 const { checked_glossary_term("verdict") },
-                &uncoloured_verdict(self.outcome),
-                &uncoloured_verdict(fix),
+                &verdict_label(o.verdict),
+                &verdict_label(fix.verdict),
             ]));
         }
         (rows.len() > 1).then(|| render_table(rows, 2, Some(1)))
@@ -474,22 +473,6 @@ fn violation_message(v: &Violation, indent: usize) -> String {
 /// Returns a verdict in upper case, such as `NOT SHOWN`.
 pub(crate) fn verdict_label(verdict: Verdict) -> String {
     verdict.word().replace('_', " ").to_uppercase()
-}
-
-fn uncoloured_verdict(outcome: &Outcome) -> String {
-    verdict_label(outcome.verdict)
-}
-
-fn coloured_verdict(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
-    let word = verdict_label(outcome.verdict);
-    let class =
-        outcome.class.map(|class| death::class_label(class.word(), evidence.death.as_ref()));
-    let text = class.map_or(word.clone(), |class| format!("{word}  {class}"));
-    match outcome.verdict {
-        Verdict::Pass | Verdict::Shown => colour.good(&text),
-        Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => colour.warn(&text),
-        Verdict::Fail | Verdict::Flaky => colour.bad(&text),
-    }
 }
 
 /// Returns the table cells of a fired fault: time, kind, hosts, trigger and details.

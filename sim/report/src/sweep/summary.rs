@@ -40,11 +40,8 @@ impl SweepSummary<'_> {
     pub fn render(&self) -> String {
         let seconds = self.elapsed.as_secs_f64();
         let colour = ColourMode::for_stdout();
-        let verdict = match self.verdict_label() {
-            (VerdictSeverity::Good, word) => colour.good(word),
-            (VerdictSeverity::Warn, word) => colour.warn(word),
-            (VerdictSeverity::Bad, word) => colour.bad(word),
-        };
+        let (severity, word) = self.verdict_label();
+        let verdict = severity.paint(word, colour);
         let name = &self.scenario.name;
         let seeds = &self.requested_seeds;
         let done = format_thousands(self.tally.seed_count);

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use kernel::evidence::{CheckEvidence, ViolationOperation};
 use kernel::outcome::{Outcome, Verdict};
 
+use super::RunReport;
 use crate::run::idle;
 use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
@@ -17,30 +18,48 @@ const WRAP_WIDTH: usize = 100;
 /// The number of operations that a short report lists.
 const OPERATIONS_MAX: usize = 8;
 
-/// Renders what a run that did not fail has tested: the operations checked, the faults that had an
-/// effect, and the checks that held. For any verdict, also lists the excused violations.
-pub fn render_what_was_tested(
-    outcome: &Outcome,
-    evidence: &CheckEvidence,
-    colour: ColourMode,
-) -> String {
-    let excuses = outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
-    let excused: String = excuses.map(|text| wrap_text(&text, 2, WRAP_WIDTH)).collect();
-    if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
-        return excused;
+impl RunReport<'_> {
+    /// Renders what a run that did not fail has tested: the operations checked, the faults that had
+    /// an effect, and the checks that held. For any verdict, also lists the excused violations.
+    pub(crate) fn render_checked_summary(&self) -> String {
+        let RunReport { outcome, evidence, colour_mode: colour, .. } = *self;
+        let excuses =
+            outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
+        let excused: String = excuses.map(|text| wrap_text(&text, 2, WRAP_WIDTH)).collect();
+        if !matches!(outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown) {
+            return excused;
+        }
+        let counts =
+            evidence.checked_counts.iter().map(|count| count_with_noun(count.count, count.what));
+        let checked: Vec<String> =
+            counts.chain([describe_faults_injected(outcome, colour)]).collect();
+        let unmet = match (evidence.sometimes_met_count, evidence.sometimes_count) {
+            (0, count @ 1..) => {
+                format!("; {}", colour.warn(&format!("0 of {count} `sometimes` met")))
+            }
+            _ => String::new(),
+        };
+        format!(
+            "  {}\n  {}{unmet}\n{excused}",
+            checked.join(", "),
+            describe_checks_held(outcome, evidence, colour)
+        )
     }
-    let counts =
-        evidence.checked_counts.iter().map(|count| count_with_noun(count.count, count.what));
-    let checked: Vec<String> = counts.chain([describe_faults_injected(outcome, colour)]).collect();
-    let unmet = match (evidence.sometimes_met_count, evidence.sometimes_count) {
-        (0, count @ 1..) => format!("; {}", colour.warn(&format!("0 of {count} `sometimes` met"))),
-        _ => String::new(),
-    };
-    format!(
-        "  {}\n  {}{unmet}\n{excused}",
-        checked.join(", "),
-        describe_checks_held(outcome, evidence, colour)
-    )
+
+    /// Renders why the run is `vacuous` or `unknown`. For other verdicts, renders only a mistake in
+    /// the test, if there is one.
+    pub(crate) fn render_why_inconclusive(&self) -> String {
+        let RunReport { outcome, evidence, .. } = *self;
+        let verdict = outcome.verdict;
+        if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
+            return outcome
+                .undecided
+                .iter()
+                .map(|why| format_labelled(verdict.word(), why))
+                .collect();
+        }
+        evidence.test_mistake.iter().map(|mistake| format_labelled("note", &mistake.text)).collect()
+    }
 }
 
 fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
@@ -71,16 +90,6 @@ fn describe_faults_injected(outcome: &Outcome, colour: ColourMode) -> String {
         )),
         injected => count_with_noun(injected, "faults injected"),
     }
-}
-
-/// Renders why the run is `vacuous` or `unknown`. For other verdicts, renders only a mistake in the
-/// test, if there is one.
-pub fn render_why_inconclusive(outcome: &Outcome, evidence: &CheckEvidence) -> String {
-    let verdict = outcome.verdict;
-    if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
-        return outcome.undecided.iter().map(|why| format_labelled(verdict.word(), why)).collect();
-    }
-    evidence.test_mistake.iter().map(|mistake| format_labelled("note", &mistake.text)).collect()
 }
 
 /// Renders the client operations involved in the violation.

@@ -50,15 +50,16 @@ impl RunReport<'_> {
         text + &self.render_next_commands(is_brief)
     }
 
+    /// Returns the command line that applies the subcommand `verb` to this run.
+    pub(crate) fn subcommand_line(&self, verb: &str) -> String {
+        let program = self.registry.launch_command();
+        let scenario = shell_quote(self.scenario_arg);
+        format!("{program} {verb} {scenario} --seed {}{}", self.outcome.seed, self.override_args)
+    }
+
     fn render_next_commands(&self, is_brief: bool) -> String {
         let command = |label: &str, verb: &str, flags: &str| {
-            format!(
-                "  {label:<11}{} {verb} {} --seed {}{}{flags}\n",
-                self.registry.launch_command(),
-                shell_quote(self.scenario_arg),
-                self.outcome.seed,
-                self.override_args
-            )
+            format!("  {label:<11}{}{flags}\n", self.subcommand_line(verb))
         };
         let mut text =
             command("rerun", "run", if is_brief { " --trace short" } else { " --trace full" });
