@@ -48,20 +48,14 @@ pub struct TimelineSelection {
 
 /// Selects up to `max_lines` events around the first re-election, or else the first fault.
 pub fn select_around_election(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
-    select_around_anchor(
-        trace,
-        first_reelection_anchor(trace).or_else(|| first_fault_anchor(trace)),
-        max_lines,
-    )
+    let anchor = first_reelection_anchor(trace).or_else(|| first_fault_anchor(trace));
+    select_around_anchor(trace, anchor, max_lines)
 }
 
 /// Selects up to `max_lines` events around the first fault, or else the first re-election.
 pub fn select_around_fault(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
-    select_around_anchor(
-        trace,
-        first_fault_anchor(trace).or_else(|| first_reelection_anchor(trace)),
-        max_lines,
-    )
+    let anchor = first_fault_anchor(trace).or_else(|| first_reelection_anchor(trace));
+    select_around_anchor(trace, anchor, max_lines)
 }
 
 /// Selects events around `anchor`, given as (trace index, lines before it). Without an anchor,
@@ -71,10 +65,12 @@ fn select_around_anchor(
     anchor: Option<(usize, usize)>,
     max_lines: usize,
 ) -> TimelineSelection {
-    match anchor {
-        Some((anchor, before)) => select_notable_window(trace, anchor, before, max_lines),
-        None => select_first_occurrences(trace, max_lines),
-    }
+    let Some((anchor, before)) = anchor else { return select_first_occurrences(trace, max_lines) };
+    let all: Vec<usize> = notable_events(trace_before_final_fault(trace)).collect();
+    let at = all.partition_point(|i| *i < anchor);
+    let from = at.saturating_sub(before * max_lines / TIMELINE_LINES_MAX);
+    let to = (from + max_lines).min(all.len());
+    highlight_faults_and_anchor(trace, all[from..to].to_vec(), Some(anchor))
 }
 
 /// Selects the first occurrence of each kind of event, then the second, and so on.
@@ -90,19 +86,6 @@ fn select_first_occurrences(trace: &[RunTraceLine], max_lines: usize) -> Timelin
     let mut lines: Vec<usize> = ranked.into_iter().take(max_lines).map(|(_, i)| i).collect();
     lines.sort_unstable();
     highlight_faults_and_anchor(trace, lines, None)
-}
-
-fn select_notable_window(
-    trace: &[RunTraceLine],
-    anchor: usize,
-    before: usize,
-    max_lines: usize,
-) -> TimelineSelection {
-    let all: Vec<usize> = notable_events(trace_before_final_fault(trace)).collect();
-    let at = all.partition_point(|i| *i < anchor);
-    let from = at.saturating_sub(before * max_lines / TIMELINE_LINES_MAX);
-    let to = (from + max_lines).min(all.len());
-    highlight_faults_and_anchor(trace, all[from..to].to_vec(), Some(anchor))
 }
 
 fn trace_before_final_fault(trace: &[RunTraceLine]) -> &[RunTraceLine] {
@@ -159,43 +142,26 @@ fn first_fault_anchor(trace: &[RunTraceLine]) -> Option<(usize, usize)> {
     Some((trace.iter().position(|l| l.source == "fault")?, LINES_BEFORE_FAULT))
 }
 
-/// Renders the selected events, with a heading and a legend.
-pub fn render_timeline(
-    trace: &[RunTraceLine],
-    selection: &TimelineSelection,
-    colour: ColourMode,
-) -> String {
-    render_labelled_timeline(trace, selection, &HostLabels::default(), colour)
-}
-
-/// Like [`render_timeline`], with the groups of the hosts.
+/// Renders the selected events, with a heading, a legend and the groups of the hosts.
 pub(crate) fn render_labelled_timeline(
     trace: &[RunTraceLine],
     selection: &TimelineSelection,
     labels: &HostLabels,
     colour: ColourMode,
 ) -> String {
-    let next = |at: usize| selection.event_indexes.get(at + 1).copied();
-    let chosen = selection.event_indexes.iter().enumerate();
-    let chosen: Vec<(&RunTraceLine, bool, usize)> = chosen
-        .map(|(at, i)| {
-            (
-                &trace[*i],
-                selection.highlighted.contains(i),
-                count_duplicates_after(trace, *i, next(at)),
-            )
-        })
-        .collect();
-    let lines = chosen.iter().map(|(line, ..)| *line);
+    let indexes = &selection.event_indexes;
+    let lines = indexes.iter().map(|index| &trace[*index]);
     let heads = lines.clone().map(|l| split_summary_and_details(l, labels).0.chars().count());
     let width = heads.filter(|n| *n <= EVENT_WIDTH_MAX).max().unwrap_or(0).max(18);
     let sources = lines.clone().map(|l| l.source.len()).max().unwrap_or(0);
     let nodes = lines.map(|l| l.marks.len()).max().unwrap_or(0);
-    let clock =
-        selection.event_indexes.last().map_or(0, |i| format_virtual_time(trace[*i].at).len());
+    let clock = indexes.last().map_or(0, |i| format_virtual_time(trace[*i].at).len());
     let margin = 4 + clock + 2 + sources + 2 + width + 2;
     let mut out = format!("{:<margin$}{}\n", "  timeline", node_column_header(nodes));
-    for (line, highlighted, repeat_count) in chosen {
+    for (at, index) in indexes.iter().enumerate() {
+        let line = &trace[*index];
+        let highlighted = selection.highlighted.contains(index);
+        let repeat_count = count_duplicates_after(trace, *index, indexes.get(at + 1).copied());
         let (head, note) = split_summary_and_details(line, labels);
         let times =
             if repeat_count > 0 { format!("  {} times", repeat_count + 1) } else { String::new() };
@@ -224,7 +190,8 @@ pub(crate) fn render_labelled_timeline(
 /// Renders every line of a trace.
 pub fn render_full_trace(trace: &[RunTraceLine], colour: ColourMode) -> String {
     let lines = (0..trace.len()).collect();
-    render_timeline(trace, &highlight_faults_and_anchor(trace, lines, None), colour).replacen(
+    let selection = highlight_faults_and_anchor(trace, lines, None);
+    render_labelled_timeline(trace, &selection, &HostLabels::default(), colour).replacen(
         "  timeline",
         "  trace   ",
         1,
@@ -332,7 +299,8 @@ mod tests {
         trace.push(make_trace_line(2, "n1", "work", EventWeight::Story, "L."));
         let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, [0, 6]);
-        let text = render_timeline(&trace, &selection, ColourMode::Off);
+        let text =
+            render_labelled_timeline(&trace, &selection, &HostLabels::default(), ColourMode::Off);
         assert!(text.contains("term 1  5 times\n") && text.contains("term 2\n"), "{text}");
         assert!(!render_full_trace(&trace, ColourMode::Off).contains("times"));
     }
@@ -344,7 +312,8 @@ mod tests {
             make_trace_line(20_301_305_000, "n3", "crash", EventWeight::Story, "C.#.."),
         ];
         let selection = select_around_fault(&trace, TIMELINE_LINES_MAX);
-        let text = render_timeline(&trace, &selection, ColourMode::Off);
+        let text =
+            render_labelled_timeline(&trace, &selection, &HostLabels::default(), ColourMode::Off);
         let want = [
             "  timeline                                 n1  n2  n3  n4  n5",
             "    20.288 114  raft   n1 candidate         C   .   .   .   .     term 2",
