@@ -2,6 +2,8 @@
 //! they wait for, durable and dirty bytes per file, connections and memory. It then lists the
 //! latest value of each field in the events that the node emitted.
 
+use std::collections::BTreeMap;
+
 use kernel::world::{HostStateSnapshot, WorldSnapshot};
 use serde::Serialize;
 
@@ -51,24 +53,18 @@ fn render_host_state(host: &HostStateSnapshot) -> String {
     });
     part("tasks (thread, task)", tasks.collect(), None);
     let mut files = vec![table_row(["", "bytes", "durable", "dirty"])];
-    files.extend(host.files.iter().map(|(path, len, durable, dirty)| {
-        table_row([
-            path,
-            &format_thousands(*len),
-            &format_thousands(*durable),
-            &format_thousands(*dirty),
-        ])
-    }));
+    files.extend(
+        host.files
+            .iter()
+            .map(|(path, len, durable, dirty)| counts_row(path, &[*len, *durable, *dirty])),
+    );
     part("files", files, Some(1));
     let mut connections = vec![table_row(["", "open", "bytes in flight", "messages waiting"])];
-    connections.extend(host.connections.iter().map(|(peer, open, bytes, frames)| {
-        table_row([
-            peer,
-            &format_thousands(*open),
-            &format_thousands(*bytes),
-            &format_thousands(*frames),
-        ])
-    }));
+    connections.extend(
+        host.connections
+            .iter()
+            .map(|(peer, open, bytes, frames)| counts_row(peer, &[*open, *bytes, *frames])),
+    );
     part("connections", connections, Some(1));
     part("memory", memory_table_rows(host), Some(1));
     let latest = latest_event_fields(host)
@@ -78,15 +74,16 @@ fn render_host_state(host: &HostStateSnapshot) -> String {
     text
 }
 
+fn counts_row(name: &str, counts: &[u64]) -> Vec<String> {
+    std::iter::once(name.to_string()).chain(counts.iter().map(format_thousands)).collect()
+}
+
 /// Returns the rows of a host's memory table: the node's reservations, and the totals of its
 /// process. Client hosts have no reservations.
 fn memory_table_rows(host: &HostStateSnapshot) -> Vec<Vec<String>> {
     let (live, garbage, max) = host.memory;
     let mut rows = vec![table_row(["", "bytes", "reservations"])];
-    let claims = host.claims.iter();
-    rows.extend(claims.map(|(what, bytes, count)| {
-        table_row([what, &format_thousands(*bytes), &format_thousands(*count)])
-    }));
+    rows.extend(host.claims.iter().map(|(what, bytes, count)| counts_row(what, &[*bytes, *count])));
     let totals = [("live", live), ("garbage", garbage), ("peak", max)];
     let held = totals.into_iter().filter(|_| max > 0);
     rows.extend(held.map(|(what, bytes)| table_row([what, &format_thousands(bytes), ""])));
@@ -108,7 +105,7 @@ struct LatestEventField {
 /// Returns the latest value of each field, across all events of a source. An event without fields
 /// is listed under its own name.
 fn latest_event_fields(host: &HostStateSnapshot) -> Vec<LatestEventField> {
-    let mut out: Vec<LatestEventField> = Vec::new();
+    let mut latest = BTreeMap::new();
     let mut by_time: Vec<_> = host.said.iter().collect();
     by_time.sort_by_key(|(source, word, at, _)| (source.clone(), *at, word.clone()));
     for (source, word, at, text) in by_time {
@@ -120,14 +117,10 @@ fn latest_event_fields(host: &HostStateSnapshot) -> Vec<LatestEventField> {
                 at: *at,
                 event: word.clone(),
             };
-            match out.iter_mut().find(|s| s.source == field.source && s.name == field.name) {
-                Some(known) => *known = field,
-                None => out.push(field),
-            }
+            latest.insert((source, field.name.clone()), field);
         }
     }
-    out.sort_by(|a, b| (&a.source, &a.name).cmp(&(&b.source, &b.name)));
-    out
+    latest.into_values().collect()
 }
 
 /// Parses an event's `Debug` output, such as `Name { a: 1, b: [2, 3] }`, into (field, value) pairs.
