@@ -119,7 +119,7 @@ impl ReportDocument {
             page = page.with_badge(*severity, word);
         }
         for line in &self.intro_lines {
-            page = page.with_intro(Html::element("span", "soft", [html::escaped_text(line)]));
+            page = page.with_intro(Html::text_element("span", "soft", line));
         }
         for (heading, parts) in &self.sections {
             page = page.with_section(heading, parts.iter().map(part_to_html).collect());
@@ -132,13 +132,11 @@ impl ReportDocument {
 
 fn part_to_html(part: &SectionPart) -> Html {
     match part {
-        SectionPart::Text(paragraph) => Html::element("p", "", [html::escaped_text(paragraph)]),
+        SectionPart::Text(paragraph) => Html::text_element("p", "", paragraph),
         SectionPart::Table(rows, _) => {
             let cell = |text: &String| match cell_sort_key(text) {
                 Some(number) => html::sortable_number(number, text),
-                None if text == MISSED_CELL_TEXT => {
-                    Html::element("b", "bad", [html::escaped_text(text)])
-                }
+                None if text == MISSED_CELL_TEXT => Html::text_element("b", "bad", text),
                 None => html::escaped_text(text),
             };
             html::sortable_table(

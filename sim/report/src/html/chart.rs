@@ -110,7 +110,7 @@ pub fn render_scatter_plot(plot: &ScatterPlot) -> Html {
     let legend = Html::element(
         "div",
         "key",
-        used_marks.map(|(_, class, meaning)| Html::element("span", class, [escaped_text(meaning)])),
+        used_marks.map(|(_, class, meaning)| Html::text_element("span", class, meaning)),
     );
     let caption = Html::element_with_attributes("figcaption", &[("aria-live", &"polite")], []);
     Html::element("figure", "plane", [picture, legend, caption])
@@ -138,7 +138,7 @@ fn render_plot_point(
     let hollow = if point.table_marks.contains('x') { "hollow" } else { "" };
     let radius = if kind == "best" { 8 } else { 5 };
     let inside = [
-        Html::element("title", "", [escaped_text(&tooltip)]),
+        Html::text_element("title", "", &tooltip),
         svg_path_element("interval", format!("M{left} {at_y}H{right}M{at_x} {low}V{high}")),
         Html::element_with_attributes(
             "circle",
@@ -158,7 +158,7 @@ pub fn render_heat_map(heat: &HeatMap) -> Html {
     );
     let panels =
         Html::element("div", "heat", heat.panels.iter().map(|one| render_heat_panel(heat, one)));
-    [Html::element("p", "", [escaped_text(&description)]), panels].into_iter().collect()
+    [Html::text_element("p", "", &description), panels].into_iter().collect()
 }
 
 fn render_heat_panel(heat: &HeatMap, panel: &HeatMapPanel) -> Html {
@@ -171,8 +171,7 @@ fn render_heat_panel(heat: &HeatMap, panel: &HeatMapPanel) -> Html {
         grid[*y][*x] = render_heat_tile(heat, one);
     }
     let head = [empty].into_iter().chain(panel.column_labels.iter().map(|x| name("col", x)));
-    let top =
-        [Html::element("caption", "", [escaped_text(&panel.title)]), Html::element("tr", "", head)];
+    let top = [Html::text_element("caption", "", &panel.title), Html::element("tr", "", head)];
     let row = |(y, tiles): (&String, Vec<Html>)| {
         Html::element("tr", "", [name("row", y)].into_iter().chain(tiles))
     };
@@ -191,8 +190,8 @@ fn render_heat_tile(heat: &HeatMap, tile: &HeatMapTile) -> Html {
         TileHighlight::None => "",
     };
     let inside = [
-        Html::element("b", "", [escaped_text(&tile.value_label)]),
-        Html::element("small", "", [escaped_text(&tile.note)]),
+        Html::text_element("b", "", &tile.value_label),
+        Html::text_element("small", "", &tile.note),
     ];
     Html::element_with_attributes("td", &[("class", &class), ("style", &style)], inside)
 }

@@ -20,6 +20,11 @@ impl Html {
         Html(format!("<{tag}{class}>{children}</{tag}>"))
     }
 
+    /// Creates an element with a CSS class, which may be empty, that contains only `text`.
+    pub fn text_element(tag: &'static str, class: &'static str, text: &str) -> Html {
+        Html::element(tag, class, [escaped_text(text)])
+    }
+
     /// Creates an element with attributes and children.
     pub fn element_with_attributes(
         tag: &'static str,
@@ -75,12 +80,12 @@ pub fn sortable_number(value: f64, label: &str) -> Html {
 
 /// Creates a `pre` element, for text with aligned columns.
 pub fn preformatted(content: &str) -> Html {
-    Html::element("pre", "", [escaped_text(content)])
+    Html::text_element("pre", "", content)
 }
 
 /// Creates a shell command with a copy button.
 pub fn copyable_command(command_line: &str) -> Html {
-    Html::element("code", "command", [escaped_text(command_line)])
+    Html::text_element("code", "command", command_line)
 }
 
 /// Creates a sortable table.

@@ -76,7 +76,7 @@ impl HtmlPage {
             VerdictSeverity::Warn => "badge warn",
             VerdictSeverity::Bad => "badge bad",
         };
-        self.verdict_badge = Html::element("span", class, [escaped_text(word)]);
+        self.verdict_badge = Html::text_element("span", class, word);
         self
     }
 
@@ -89,8 +89,7 @@ impl HtmlPage {
     /// Appends a section. A section without a heading spans the full page width.
     pub fn with_section(mut self, heading: &str, content: Html) -> HtmlPage {
         let class = if heading.is_empty() { "wide" } else { "" };
-        let heading =
-            (!heading.is_empty()).then(|| Html::element("h2", "", [escaped_text(heading)]));
+        let heading = (!heading.is_empty()).then(|| Html::text_element("h2", "", heading));
         self.body.push(Html::element("section", class, heading.into_iter().chain([content])));
         self
     }

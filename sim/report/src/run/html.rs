@@ -60,7 +60,7 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
             sentence(&format!("failed at {}: {text}", format_seconds(v.at_ns)))
         }
         Some(v) => Html::from_iter([
-            Html::element("strong", "bad", [escaped_text(&v.check)]),
+            Html::text_element("strong", "bad", &v.check),
             sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
         ]),
         None => {

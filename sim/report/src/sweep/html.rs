@@ -57,11 +57,7 @@ impl SweepHtmlReport {
         let SweepResult { tally, scenario, requested_seeds: seeds, .. } = result;
         let about = [
             escaped_text(&format!("{}; seeds {seeds}", scenario.head.title.0)),
-            Html::element(
-                "code",
-                "",
-                [escaped_text(&summary.run_spec.overrides.to_shell_arguments())],
-            ),
+            Html::text_element("code", "", &summary.run_spec.overrides.to_shell_arguments()),
         ];
         let mut kinds: Vec<&CheckFailures> = tally.failures_by_check.values().collect();
         kinds.sort_by_key(|group| Reverse(group.seed_count));
@@ -75,11 +71,8 @@ impl SweepHtmlReport {
         // it expanded.
         let open =
             kinds.is_empty() && (summary.exit_code() != exit::OK || self.scenario_count == 1);
-        let handle = Html::element(
-            "summary",
-            "",
-            [escaped_text(const { checked_glossary_term("terminal output") })],
-        );
+        let handle =
+            Html::text_element("summary", "", const { checked_glossary_term("terminal output") });
         content.push(if open {
             terminal_output
         } else {
@@ -112,13 +105,13 @@ impl SweepHtmlReport {
             format_thousands(summary.tally.seed_count)
         );
         let title = [
-            Html::element("span", "badge bad", [escaped_text(&failed.class)]),
+            Html::text_element("span", "badge bad", &failed.class),
             escaped_text(failed.check.trim_matches('-')),
-            Html::element("span", "soft", [escaped_text(&count_label)]),
+            Html::text_element("span", "soft", &count_label),
         ];
         let mut all = vec![Html::element("h3", "", title)];
         let check = self.registry.check(failed.check.split('(').next().unwrap_or_default());
-        all.extend(check.map(|check| Html::element("p", "", [escaped_text(check.about)])));
+        all.extend(check.map(|check| Html::text_element("p", "", check.about)));
         // A failure with a `text` is flaky or killed its process, so `run --report` would not show
         // it.
         if failed.unreplayable_reason.is_none() {
@@ -143,7 +136,7 @@ impl SweepHtmlReport {
         let more = group.seed_count - examples.len() as u64;
         if more > 0 {
             let more = format!("and {} more; see the results file", format_thousands(more));
-            all.push(Html::element("p", "soft", [escaped_text(&more)]));
+            all.push(Html::text_element("p", "soft", &more));
         }
         Html::element("article", "", all)
     }
@@ -171,7 +164,7 @@ impl SweepHtmlReport {
             let count = |n: u64| sortable_number(n as f64, &format_thousands(n));
             let row = |p: &ScenarioReportSection| {
                 let class = if p.verdict.0 == VerdictSeverity::Good { "good" } else { "bad" };
-                let verdict = Html::element("span", class, [escaped_text(p.verdict.1)]);
+                let verdict = Html::text_element("span", class, p.verdict.1);
                 vec![
                     escaped_text(&p.name),
                     verdict,
