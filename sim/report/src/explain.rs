@@ -239,21 +239,19 @@ fn explain_study(s: &Study, colour: ColourMode) -> String {
 /// Renders a hardware profile or a set of measured costs: every constant with its value, meaning
 /// and origin.
 fn explain_profile(name: &str, doc: &TomlDoc, colour: ColourMode) -> String {
-    let one = |key: &str| match doc.get(key).map(|item| (&item.value, &item.place)) {
-        Some((RawValue::One(text), location)) => (text.clone(), location.clone()),
-        _ => Default::default(),
+    let one = |key: &str| match doc.get(key).map(|item| &item.value) {
+        Some(RawValue::One(text)) => text.clone(),
+        _ => String::new(),
     };
     let mut text = format!("{}   profile\n", colour.bold(name));
-    let (measured, _) = one("profile.measured");
+    let measured = one("profile.measured");
     if !measured.is_empty() {
         text.push_str(&format!("  constants that are not listed here come from `{measured}`\n"));
     }
     let mut rows = vec![table_row(["constant", "value", "meaning", "origin"])];
     for path in doc.keys().filter_map(|key| key.strip_suffix(".value")) {
-        let (value, _) = one(&format!("{path}.value"));
-        let (about, _) = one(&format!("{path}.about"));
-        let (origin, _) = one(&format!("{path}.origin"));
-        let cells = [wrap_text(&value, 0, 28), wrap_text(&about, 0, 44), wrap_text(&origin, 0, 44)];
+        let cell = |key: &str, width| wrap_text(&one(&format!("{path}.{key}")), 0, width);
+        let cells = [cell("value", 28), cell("about", 44), cell("origin", 44)];
         let [value, about, origin] = cells.each_ref().map(|c| c.trim_end());
         rows.push(table_row([path.trim_start_matches("profile."), value, about, origin]));
     }

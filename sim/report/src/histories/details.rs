@@ -17,12 +17,14 @@ pub(super) fn format_id(id: &Value) -> String {
     id.as_str().map_or_else(|| id.to_string(), str::to_string)
 }
 
+fn render_heading(id: &Value) -> String {
+    let id = escape_and_truncate(&format_id(id), usize::MAX);
+    format!("\n{}\n", ColourMode::for_stdout().bold(&id))
+}
+
 /// Renders the details of the violation that `judgement` found in `history`.
 pub(super) fn render_judgement(history: &History, judgement: &Judgement) -> String {
-    let mut text = format!(
-        "\n{}\n",
-        ColourMode::for_stdout().bold(&escape_and_truncate(&format_id(&history.id), usize::MAX))
-    );
+    let mut text = render_heading(&history.id);
     match (&history.content, &judgement.failure) {
         (HistoryOps::Parts(parts), Some(failure)) => {
             let part = &parts[failure.part];
@@ -61,10 +63,7 @@ pub(super) fn render_judgement(history: &History, judgement: &Judgement) -> Stri
 /// Renders the details of a violation in a recorded history.
 pub(super) fn render_violation(id: &Value, violation: &Violation) -> String {
     let Violation { prefix_events, line, key, around, more, lines, .. } = violation;
-    let mut text = format!(
-        "\n{}\n",
-        ColourMode::for_stdout().bold(&escape_and_truncate(&format_id(id), usize::MAX))
-    );
+    let mut text = render_heading(id);
     let line = line.map_or(String::new(), |line| format!(", up to line {line}"));
     text.push_str(&format!("  the violation is in the first {prefix_events} events{line}\n"));
     text.push_str(&render_operation_table(key.as_deref(), around, *more));
