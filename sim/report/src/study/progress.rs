@@ -1,16 +1,11 @@
 //! The progress line of a study.
 
-use std::time::Instant;
-
 use kernel::study::{StudyProgress, ValidatedStudy};
 
 use crate::progress::{ProgressLine, clear_progress_line};
 
 /// A progress line that is removed when it is dropped.
-struct ProgressGuard {
-    progress: ProgressLine,
-    started: Instant,
-}
+struct ProgressGuard(ProgressLine);
 
 impl Drop for ProgressGuard {
     fn drop(&mut self) {
@@ -24,14 +19,12 @@ pub fn progress_callback(runner: &ValidatedStudy<'_>) -> impl FnMut(StudyProgres
     let seeds = runner.seed_count() as f64;
     let mut line = None;
     move |counts| {
-        let start = || ProgressGuard {
-            progress: ProgressLine::new(&name, counts.total_count).with_item_noun("runs"),
-            started: Instant::now(),
-        };
-        let line = line.get_or_insert_with(start);
-        let pace =
-            counts.finished_count as f64 / seeds / line.started.elapsed().as_secs_f64().max(1e-3);
-        line.progress.set_label(format!("{name}  {pace:.2} cells/s"));
-        line.progress.tick(counts.finished_count, counts.ended_early_count);
+        let start =
+            || ProgressGuard(ProgressLine::new(&name, counts.total_count).with_item_noun("runs"));
+        let ProgressGuard(line) = line.get_or_insert_with(start);
+        let elapsed = line.started_at.elapsed().as_secs_f64().max(1e-3);
+        let pace = counts.finished_count as f64 / seeds / elapsed;
+        line.set_label(format!("{name}  {pace:.2} cells/s"));
+        line.tick(counts.finished_count, counts.ended_early_count);
     }
 }
