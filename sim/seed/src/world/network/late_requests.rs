@@ -9,7 +9,6 @@ use host::{Chunks, DeliveryMode, IoClass};
 
 use super::Network;
 use super::link::{HostPair, MessageFault, MessageFaultKind};
-use super::message_faults::sample_fault_hit;
 use crate::world::env::Env;
 
 pub(super) struct HeldRequest {
@@ -32,25 +31,20 @@ impl Network {
         let endpoint = &self.endpoints[end];
         let peer = endpoint.peer_endpoint;
         let route = endpoint.route();
-        let fraction_of = |fault: &MessageFault| match fault.kind {
-            MessageFaultKind::HoldRequest { message_class_id, fraction } => {
-                (self.message_classes[message_class_id] == class.0).then_some(fraction)
+        let applies = |fault: MessageFault| match fault.kind {
+            MessageFaultKind::HoldRequest { message_class_id } => {
+                self.message_classes[message_class_id] == class.0
             }
-            _ => None,
+            _ => false,
         };
         let is_request = end < peer && endpoint.delivery_mode == DeliveryMode::Stream;
         // Numbering the message shifts the samples of other faults, so it is done only if needed.
-        if !is_request
-            || self.links[route].message_faults().all().all(|it| fraction_of(&it).is_none())
-        {
+        if !is_request || !self.links[route].message_faults().all().any(applies) {
             return false;
         }
         let (faults, n) = self.links[route].faults_for_next_message(env.now());
-        let hit = faults.into_iter().find(|fault| {
-            let sample =
-                |fraction| sample_fault_hit(env, *fault, fraction, "requests_late", route, n);
-            fraction_of(fault).and_then(sample).is_some()
-        });
+        let mut candidates = faults.into_iter().filter(|fault| applies(*fault));
+        let hit = candidates.find(|fault| fault.sample(env, "requests_late", route, n).is_some());
         let Some(MessageFault { plan_entry, .. }) = hit else { return false };
         self.buffered_bytes += body.len();
         self.held_requests.push(HeldRequest { plan_entry, end, class, body: body.clone() });

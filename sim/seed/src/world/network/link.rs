@@ -32,22 +32,22 @@ pub(crate) struct LinkSlowdown {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageFaultKind {
     /// Affected messages arrive a second time, at most `max_delay_ns` later.
-    Duplicate { fraction: Ratio, max_delay_ns: u64 },
+    Duplicate { max_delay_ns: u64 },
     /// Affected messages arrive at most `max_delay_ns` late.
-    Delay { fraction: Ratio, max_delay_ns: u64 },
+    Delay { max_delay_ns: u64 },
     /// One byte of each affected message changes. The link layer's checksum detects the fraction
     /// `detected_fraction` of these.
-    Corrupt { fraction: Ratio, detected_fraction: Ratio },
+    Corrupt { detected_fraction: Ratio },
     /// Affected messages of one class are dropped. `message_class_id` is an id from
     /// `Network::intern_message_class`.
-    Drop { message_class_id: usize, fraction: Ratio },
+    Drop { message_class_id: usize },
     /// Affected requests of one class arrive when the fault ends. See `late_requests`.
-    HoldRequest { message_class_id: usize, fraction: Ratio },
+    HoldRequest { message_class_id: usize },
     /// Affected writes to a byte stream are split at any byte. The rest arrives at most
     /// `max_gap_ns` later.
-    Split { fraction: Ratio, max_gap_ns: u64 },
+    Split { max_gap_ns: u64 },
     /// The connection is reset just before each affected write to a byte stream.
-    Reset { fraction: Ratio },
+    Reset,
 }
 
 /// A fault that affects individual messages.
@@ -56,6 +56,8 @@ pub(crate) struct MessageFault {
     pub plan_entry: usize,
     /// The key of the fault's random streams.
     pub rng_key: u64,
+    /// The fraction of messages that it affects.
+    pub fraction: Ratio,
     pub kind: MessageFaultKind,
 }
 
@@ -182,7 +184,7 @@ impl Link {
     }
 
     pub fn resets_at_writes(&self) -> bool {
-        self.message_faults.all().any(|fault| matches!(fault.kind, MessageFaultKind::Reset { .. }))
+        self.message_faults.all().any(|fault| fault.kind == MessageFaultKind::Reset)
     }
 
     /// Returns the active message faults, and the key of their random samples for the next message.

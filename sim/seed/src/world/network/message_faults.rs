@@ -9,7 +9,6 @@
 //! link layer detects costs a retransmission, and a message that is dropped because of its class
 //! leaves no gap. Not modelled: corruption of control packets.
 
-use host::unit::Ratio;
 use host::{Chunks, IoClass, Rng};
 
 use super::Network;
@@ -46,9 +45,9 @@ impl Network {
         let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].faults_for_next_message(env.now());
         for fault in faults {
-            if let Kind::Drop { message_class_id: id, fraction } = fault.kind
+            if let Kind::Drop { message_class_id: id } = fault.kind
                 && self.message_classes[id] == class.0
-                && sample_fault_hit(env, fault, fraction, "class_lossy", route, n).is_some()
+                && fault.sample(env, "class_lossy", route, n).is_some()
             {
                 env.add_to_digest("filtered", end as u64, n);
                 return true;
@@ -65,8 +64,8 @@ impl Network {
         let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].faults_for_next_message(env.now());
         faults.into_iter().find_map(|fault| {
-            let Kind::Split { fraction, max_gap_ns } = fault.kind else { return None };
-            let mut rng = sample_fault_hit(env, fault, fraction, "segments_split", route, n)?;
+            let Kind::Split { max_gap_ns } = fault.kind else { return None };
+            let mut rng = fault.sample(env, "segments_split", route, n)?;
             self.endpoints[end].gap_after_next_packet = 1 + rng.below(max_gap_ns.max(1));
             Some(1 + rng.below(len as u64 - 1) as usize)
         })
@@ -87,8 +86,7 @@ impl Network {
         let route = self.endpoints[end].route();
         let (faults, n) = self.links[route].faults_for_next_message(env.now());
         let is_hit = faults.into_iter().any(|fault| {
-            let Kind::Reset { fraction } = fault.kind else { return false };
-            sample_fault_hit(env, fault, fraction, "reset_at_write", route, n).is_some()
+            fault.kind == Kind::Reset && fault.sample(env, "reset_at_write", route, n).is_some()
         });
         if is_hit {
             self.on_reset(env, end);
@@ -109,18 +107,14 @@ impl Network {
         let mut delay = 0;
         for fault in faults {
             match fault.kind {
-                Kind::Delay { fraction, max_delay_ns: by_ns } => {
+                Kind::Delay { max_delay_ns } => {
                     let number = self.endpoints[end].connection_number;
-                    if let Some(mut rng) =
-                        sample_fault_hit(env, fault, fraction, "frames_reordered", route, number)
-                    {
-                        delay += 1 + rng.below(by_ns.max(1));
+                    if let Some(mut rng) = fault.sample(env, "frames_reordered", route, number) {
+                        delay += 1 + rng.below(max_delay_ns.max(1));
                     }
                 }
-                Kind::Corrupt { fraction, detected_fraction: caught } => {
-                    if let Some(mut rng) =
-                        sample_fault_hit(env, fault, fraction, "frames_corrupted", route, n)
-                    {
+                Kind::Corrupt { detected_fraction: caught } => {
+                    if let Some(mut rng) = fault.sample(env, "frames_corrupted", route, n) {
                         if rng.chance(caught.0) {
                             delay += self.link_model(route).law.retry_delay(0);
                         } else {
@@ -132,7 +126,7 @@ impl Network {
                 | Kind::HoldRequest { .. }
                 | Kind::Drop { .. }
                 | Kind::Split { .. }
-                | Kind::Reset { .. } => {}
+                | Kind::Reset => {}
             }
         }
         delay
@@ -152,24 +146,18 @@ impl Network {
         let mut duplicate_after = None;
         for fault in faults {
             match fault.kind {
-                Kind::Duplicate { fraction, max_delay_ns } => {
-                    if let Some(mut rng) =
-                        sample_fault_hit(env, fault, fraction, "frames_duplicated", route, n)
-                    {
+                Kind::Duplicate { max_delay_ns } => {
+                    if let Some(mut rng) = fault.sample(env, "frames_duplicated", route, n) {
                         duplicate_after = Some(1 + rng.below(max_delay_ns.max(1)));
                     }
                 }
-                Kind::Delay { fraction, max_delay_ns: by_ns } => {
-                    if let Some(mut rng) =
-                        sample_fault_hit(env, fault, fraction, "frames_reordered", route, n)
-                    {
-                        at += 1 + rng.below(by_ns.max(1));
+                Kind::Delay { max_delay_ns } => {
+                    if let Some(mut rng) = fault.sample(env, "frames_reordered", route, n) {
+                        at += 1 + rng.below(max_delay_ns.max(1));
                     }
                 }
-                Kind::Corrupt { fraction, detected_fraction } => {
-                    if let Some(mut rng) =
-                        sample_fault_hit(env, fault, fraction, "frames_corrupted", route, n)
-                    {
+                Kind::Corrupt { detected_fraction } => {
+                    if let Some(mut rng) = fault.sample(env, "frames_corrupted", route, n) {
                         if rng.chance(detected_fraction.0) {
                             let lost = DeliveryStep::Lost(
                                 "it was corrupted and failed the link-layer checksum",
@@ -179,10 +167,8 @@ impl Network {
                         corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }
                 }
-                Kind::HoldRequest { .. }
-                | Kind::Drop { .. }
-                | Kind::Split { .. }
-                | Kind::Reset { .. } => {}
+                Kind::HoldRequest { .. } | Kind::Drop { .. } | Kind::Split { .. } | Kind::Reset => {
+                }
             }
         }
         if let (Some(later), Packet::Message(class, body, _)) = (duplicate_after, &packet) {
@@ -193,21 +179,26 @@ impl Network {
     }
 }
 
-/// Samples whether a fault affects message or connection `n`. If so, counts the effect and returns
-/// the random stream.
-pub(super) fn sample_fault_hit(
-    env: &mut Env,
-    fault: MessageFault,
-    fraction: Ratio,
-    stream: &str,
-    route: HostPair,
-    n: u64,
-) -> Option<Rng> {
-    let mut rng =
-        env.rng_streams.stream(stream, hash_pair(fault.rng_key, env.hosts.link_rng_key(route)), n);
-    let hit = rng.chance(fraction.0);
-    env.faults.add_effects(fault.plan_entry, u64::from(hit));
-    hit.then_some(rng)
+impl MessageFault {
+    /// Returns the random stream that decides on message or connection `n`.
+    pub(super) fn rng(self, env: &Env, stream: &str, route: HostPair, n: u64) -> Rng {
+        env.rng_streams.stream(stream, hash_pair(self.rng_key, env.hosts.link_rng_key(route)), n)
+    }
+
+    /// Samples whether the fault affects message or connection `n`. If so, counts the effect and
+    /// returns the random stream.
+    pub(super) fn sample(
+        self,
+        env: &mut Env,
+        stream: &str,
+        route: HostPair,
+        n: u64,
+    ) -> Option<Rng> {
+        let mut rng = self.rng(env, stream, route, n);
+        let hit = rng.chance(self.fraction.0);
+        env.faults.add_effects(self.plan_entry, u64::from(hit));
+        hit.then_some(rng)
+    }
 }
 
 /// Changes one byte of a message.

@@ -18,7 +18,6 @@ use host::backend::CloseMode;
 use super::Network;
 use super::endpoint::ConnectionReplay;
 use super::link::MessageFaultKind;
-use crate::draw::hash_pair;
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};
 use crate::world::scheduled_event::NetworkEvent;
@@ -30,17 +29,12 @@ impl Network {
     /// Samples whether a new stream may be replayed, keyed by its link and its number.
     pub(super) fn maybe_start_replay_capture(&mut self, env: &Env, end: usize, port: Port) {
         let e = &mut self.endpoints[end];
-        let link = env.hosts.link_rng_key(e.route());
         for fault in self.links[e.route()].message_faults().all() {
-            let MessageFaultKind::Duplicate { fraction, max_delay_ns } = fault.kind else {
+            let MessageFaultKind::Duplicate { max_delay_ns } = fault.kind else {
                 continue;
             };
-            let mut rng = env.rng_streams.stream(
-                "frames_duplicated",
-                hash_pair(fault.rng_key, link),
-                e.connection_number,
-            );
-            if rng.chance(fraction.0) {
+            let mut rng = fault.rng(env, "frames_duplicated", e.route(), e.connection_number);
+            if rng.chance(fault.fraction.0) {
                 let delay_ns = 1 + rng.below(max_delay_ns.max(1));
                 let messages = Vec::new();
                 let replay = ConnectionReplay {
