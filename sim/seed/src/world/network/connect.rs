@@ -203,7 +203,7 @@ impl Network {
         self.endpoints[accepted].peer_port = syn.from_port;
         self.visit_accept_site(env, accepted);
         if self.active_message_fault_count > 0 && delivery_mode == DeliveryMode::Stream {
-            self.maybe_start_replay_capture(env, end, to_port);
+            self.maybe_start_replay_capture(env, end);
         }
         self.send_syn_ack(env, connect_ticket, end, 0);
     }

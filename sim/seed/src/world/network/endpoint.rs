@@ -18,7 +18,6 @@ use crate::world::packet::{Packet, Port};
 
 /// The messages sent on a connection, saved so that a fault can replay them.
 pub(super) struct ConnectionReplay {
-    pub port: Port,
     pub messages: Vec<(IoClass, Chunks)>,
     pub plan_entry: usize,
     /// The delay between the end of the connection and the arrival of the replay.

@@ -19,7 +19,7 @@ use super::Network;
 use super::endpoint::ConnectionReplay;
 use super::link::MessageFaultKind;
 use crate::world::env::Env;
-use crate::world::packet::{Packet, Port};
+use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
 
 /// The maximum number of messages that are replayed.
@@ -27,7 +27,7 @@ const REPLAYED_MESSAGES_MAX: usize = 64;
 
 impl Network {
     /// Samples whether a new stream may be replayed, keyed by its link and its number.
-    pub(super) fn maybe_start_replay_capture(&mut self, env: &Env, end: usize, port: Port) {
+    pub(super) fn maybe_start_replay_capture(&mut self, env: &Env, end: usize) {
         let e = &mut self.endpoints[end];
         for fault in self.links[e.route()].message_faults().all() {
             let MessageFaultKind::Duplicate { max_delay_ns } = fault.kind else {
@@ -36,11 +36,10 @@ impl Network {
             let mut rng = fault.rng(env, "frames_duplicated", e.route(), e.connection_number);
             if rng.chance(fault.fraction.0) {
                 let delay_ns = 1 + rng.below(max_delay_ns.max(1));
-                let messages = Vec::new();
+                let plan_entry = fault.plan_entry;
                 let replay = ConnectionReplay {
-                    port,
-                    messages,
-                    plan_entry: fault.plan_entry,
+                    messages: Vec::new(),
+                    plan_entry,
                     delay_ns,
                     scheduled: false,
                 };
@@ -74,16 +73,16 @@ impl Network {
     /// Replays a connection, if the fault is still active and the listener is reachable.
     pub(super) fn on_connection_replay(&mut self, env: &mut Env, end: usize, plan_entry: usize) {
         let route = self.endpoints[end].route();
+        let port = self.endpoints[end].listener_port;
         let Some(replay) = self.endpoints[end].saved_for_replay.take() else { return };
         let is_active = self.links[route].message_faults().has(plan_entry);
-        let can_connect =
-            self.is_listening(env, route.1, replay.port) && self.is_reachable(env, route);
+        let can_connect = self.is_listening(env, route.1, port) && self.is_reachable(env, route);
         if replay.messages.is_empty() || !is_active || !can_connect {
             return;
         }
         env.add_to_digest("ghost", end as u64, replay.messages.len() as u64);
         env.faults.add_effects(plan_entry, replay.messages.len() as u64);
-        let copy = self.establish_connection(env, route, replay.port, DeliveryMode::Stream);
+        let copy = self.establish_connection(env, route, port, DeliveryMode::Stream);
         self.endpoints[copy].read_closed = true;
         for (class, body) in replay.messages {
             let packet = self.endpoints[copy].build_packet(env, class, body);
