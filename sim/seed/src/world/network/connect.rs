@@ -7,7 +7,6 @@
 //!
 //! Not modelled: simultaneous opens.
 
-use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 
@@ -80,15 +79,7 @@ impl Network {
         }
         self.last_listener_id += 1;
         let id = self.last_listener_id;
-        let listener = Listener {
-            id,
-            backlog: VecDeque::new(),
-            accept_waiters: VecDeque::new(),
-            datagram_senders: Default::default(),
-            connection_count: 0,
-            connection_limit: None,
-        };
-        self.listeners.insert((host, port), listener);
+        self.listeners.insert((host, port), Listener { id, ..Listener::default() });
         Ok(OpOutput::Number(id))
     }
 

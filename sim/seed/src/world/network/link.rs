@@ -70,6 +70,7 @@ pub(super) enum ParkedPacket {
 }
 
 /// A directed link.
+#[derive(Default)]
 pub(super) struct Link {
     model: LinkModel,
     jitter: JitterStream,
@@ -90,19 +91,7 @@ pub(super) struct Link {
 /// Traffic. `route` is always this link's own route.
 impl Link {
     pub fn new(params: LinkParams) -> Link {
-        Link {
-            model: LinkModel::new(params),
-            jitter: JitterStream::default(),
-            connections_opened: 0,
-            partition_faults: ActiveFaultValues::default(),
-            hold_faults: ActiveFaultValues::default(),
-            parked_packets: VecDeque::new(),
-            blackhole_faults: ActiveFaultValues::default(),
-            slowdowns: ActiveFaultValues::default(),
-            loss_faults: ActiveFaultValues::default(),
-            message_faults: ActiveFaultValues::default(),
-            last_message_ms_and_seq: (0, 0),
-        }
+        Link { model: LinkModel::new(params), ..Link::default() }
     }
 
     pub fn model(&self) -> &LinkModel {

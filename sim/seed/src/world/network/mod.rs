@@ -44,6 +44,7 @@ pub(crate) use link::{LinkSlowdown, MessageFault, MessageFaultKind};
 use per_link::PerLink;
 use reader::SocketReadThrottle;
 
+#[derive(Default)]
 struct Listener {
     id: u64,
     /// Endpoints that have not been accepted.
