@@ -16,9 +16,8 @@ use host::backend::CloseMode;
 use host::model_bug;
 
 use super::Network;
-use super::endpoint::report_delivery_step;
+use super::endpoint::report_lost;
 use super::link::ParkedPacket;
-use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
@@ -112,11 +111,7 @@ impl Network {
         e.readable_message_count = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
         for packet in e.retransmit_queue.drain(..).chain(unsent) {
-            report_delivery_step(
-                env,
-                &packet,
-                DeliveryStep::Lost("the connection closed before delivery"),
-            );
+            report_lost(env, &packet, "the connection closed before delivery");
             self.buffered_bytes -= packet.payload_len();
         }
         // A socket of Linux keeps its receive queue until it is closed. Source: `tcp_reset`.

@@ -143,3 +143,8 @@ pub(super) fn report_delivery_step(env: &Env, packet: &Packet, step: DeliverySte
         env.notify_observer(|| ObservedActivity::Frame { frame: message_id, step });
     }
 }
+
+/// Reports to the observer that a message was lost, and why.
+pub(super) fn report_lost(env: &Env, packet: &Packet, why: &'static str) {
+    report_delivery_step(env, packet, DeliveryStep::Lost(why));
+}

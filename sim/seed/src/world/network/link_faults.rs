@@ -12,12 +12,11 @@ use host::DeliveryMode;
 use host::unit::Ratio;
 
 use super::Network;
-use super::endpoint::{Endpoint, report_delivery_step};
+use super::endpoint::{Endpoint, report_lost};
 use super::link::{HostPair, LinkSlowdown, ParkedPacket};
 use crate::Time;
 use crate::draw::hash_pair;
 use crate::event::KernelEvent;
-use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 
@@ -103,11 +102,7 @@ impl Network {
             let ParkedPacket::Packet(end, packet) = parked else { continue };
             let e = &mut self.endpoints[end];
             if e.delivery_mode == DeliveryMode::Datagram || e.error.is_some() {
-                report_delivery_step(
-                    env,
-                    &packet,
-                    DeliveryStep::Lost("the link was partitioned while it held the message"),
-                );
+                report_lost(env, &packet, "the link was partitioned while it held the message");
             } else if e.retransmit_queue.is_empty() {
                 self.retransmit_later(env, end, packet);
             } else {

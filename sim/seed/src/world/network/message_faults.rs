@@ -12,7 +12,7 @@
 use host::{Chunks, IoClass, Rng};
 
 use super::Network;
-use super::endpoint::report_delivery_step;
+use super::endpoint::{report_delivery_step, report_lost};
 use super::link::{HostPair, MessageFault, MessageFaultKind as Kind};
 use crate::Time;
 use crate::draw::hash_pair;
@@ -159,10 +159,8 @@ impl Network {
                 Kind::Corrupt { detected_fraction } => {
                     if let Some(mut rng) = fault.sample(env, "frames_corrupted", route, n) {
                         if rng.chance(detected_fraction.0) {
-                            let lost = DeliveryStep::Lost(
-                                "it was corrupted and failed the link-layer checksum",
-                            );
-                            return report_delivery_step(env, &packet, lost);
+                            let why = "it was corrupted and failed the link-layer checksum";
+                            return report_lost(env, &packet, why);
                         }
                         corrupt_one_byte(env, end, &mut packet, &mut rng);
                     }

@@ -13,7 +13,7 @@ use host::{Chunks, DigestInputBuffer};
 use host::{DeliveryMode, invariant, model_bug};
 
 use super::Network;
-use super::endpoint::report_delivery_step;
+use super::endpoint::{report_delivery_step, report_lost};
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
@@ -43,11 +43,7 @@ impl Network {
         }
         let e = &mut self.endpoints[end];
         if !e.is_alive_without_error() || e.read_closed {
-            report_delivery_step(
-                env,
-                &packet,
-                DeliveryStep::Lost("the receiver had closed the connection"),
-            );
+            report_lost(env, &packet, "the receiver had closed the connection");
         } else if let Packet::Message(_, _, number) = packet {
             env.observer.push_unread_message(end, number);
         }

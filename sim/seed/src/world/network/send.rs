@@ -5,7 +5,7 @@ use host::internal::nagle::Coalescer;
 use host::{Chunks, DeliveryMode, IoClass, TrySendError};
 
 use super::Network;
-use super::endpoint::report_delivery_step;
+use super::endpoint::{report_delivery_step, report_lost};
 use super::link::ParkedPacket;
 use crate::Time;
 use crate::model::link::{Link as LinkModel, TransmitOutcome};
@@ -71,11 +71,7 @@ impl Network {
         }
         if self.active_message_fault_count > 0 && self.drops_next_message(env, end, class) {
             let packet = self.endpoints[end].build_packet(env, class, body);
-            report_delivery_step(
-                env,
-                &packet,
-                DeliveryStep::Lost("a fault dropped it because of its message class"),
-            );
+            report_lost(env, &packet, "a fault dropped it because of its message class");
             return None;
         }
         let e = &self.endpoints[end];
@@ -167,11 +163,7 @@ impl Network {
     pub(super) fn transmit_datagram(&mut self, env: &mut Env, end: usize, packet: Packet) {
         let route = self.endpoints[end].route();
         if !self.can_transmit(env, end) {
-            report_delivery_step(
-                env,
-                &packet,
-                DeliveryStep::Lost("the link was partitioned, or the host had no power"),
-            );
+            report_lost(env, &packet, "the link was partitioned, or the host had no power");
             return self.links[route].count_blocked_packet(
                 env,
                 self.endpoints[end].blackhole_faults.latest_plan_entry(),
@@ -186,7 +178,7 @@ impl Network {
             }
             TransmitOutcome::Arrives(at) => self.deliver_datagram(env, end, at, packet),
             TransmitOutcome::Held | TransmitOutcome::Lost => {
-                report_delivery_step(env, &packet, DeliveryStep::Lost("packet loss on the link"))
+                report_lost(env, &packet, "packet loss on the link")
             }
         }
     }
