@@ -168,7 +168,7 @@ impl Engine {
                     let countdown = Countdown { plan_entry, on, left: *nth, after: *after };
                     match source {
                         TriggerSource::Disk(event) => {
-                            world.env.faults.add_disk_trigger(*event, countdown)
+                            world.env.faults.disk_triggers.add(*event, countdown)
                         }
                         TriggerSource::Site { site, follows } => {
                             let targets = named_targets(entry, world);
@@ -212,7 +212,7 @@ impl Engine {
         }
         world.env.scheduler.drop_unstarted_faults();
         history.triggers.clear();
-        world.env.faults.disable_disk_triggers();
+        world.env.faults.disk_triggers.disable_all();
         world.env.sites.drop_triggers();
         self.armed_plan_entries = self.config.first_branch_entry..plan_len;
         if matches!(self.phase, RunPhase::Load { .. }) {
@@ -239,7 +239,7 @@ impl Engine {
         {
             let mut world = self.run_handle.world();
             world.env.scheduler.drop_fault_events();
-            world.env.faults.disable_disk_triggers();
+            world.env.faults.disk_triggers.disable_all();
             world.env.sites.set_in_load(false);
             world.run_status.mark_healed(now);
             world.supervisor.on_faults_ended();

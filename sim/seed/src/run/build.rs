@@ -29,7 +29,7 @@ pub(super) fn build_world(
     let mut faults =
         Faults::new(setup.fault_plan.len(), nodes + clients, tolerance, options.plants.clone());
     if options.trace == Trace::Full {
-        faults.start_recording_disk_events();
+        faults.disk_triggers.start_recording();
     }
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);

@@ -123,7 +123,7 @@ pub(super) fn ineffective_faults(
             }
             None => {
                 let of_events = history.triggers.iter().map(|(_, countdown)| countdown);
-                let of_disks = world.env.faults.unfired_disk_triggers();
+                let of_disks = world.env.faults.disk_triggers.unfired();
                 let mut waiting =
                     of_events.chain(of_disks).chain(world.env.sites.unfired_triggers());
                 let countdown = waiting.find(|it| it.plan_entry == index && it.left > 0);

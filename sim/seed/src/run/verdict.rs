@@ -77,7 +77,7 @@ pub(super) fn build_outcome(
         (None, None) if shown.iter().all(|s| s.holds) => Verdict::Shown,
         (None, None) => Verdict::NotShown,
     };
-    let recorded = world.env.faults.recorded_disk_events();
+    let recorded = world.env.faults.disk_triggers.recorded_events();
     let moments = recorded
         .map(|(at, host, word)| (at, world.env.hosts[host].name().to_string(), word))
         .collect();

@@ -168,7 +168,8 @@ impl Env {
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
     pub fn notify_disk_triggers(&mut self, event: DiskEvent, host: usize) {
         let from = self.now() + event.trigger_offset_ns();
-        for (plan_entry, after) in self.faults.on_disk_event(event, host, from) {
+        self.faults.disk_triggers.record_event(event, host, from);
+        for (plan_entry, after) in self.faults.disk_triggers.fire_matching(event, host) {
             self.trigger_fault(plan_entry, host, from, after);
         }
     }

@@ -41,7 +41,7 @@ pub(crate) struct Faults {
     /// branch.
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
-    disk_triggers: DiskTriggers,
+    pub disk_triggers: DiskTriggers,
     corruption_budgets: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
     skipped_hosts: Vec<(usize, usize, Budget)>,
@@ -197,41 +197,5 @@ impl Faults {
         let plan_entry = self.effect_counts.len() - 1;
         self.effect_counts.push(0);
         Ok(Some((from + after, EngineEvent::FaultBegin { plan_entry, trigger_host })))
-    }
-
-    /// Adds a trigger that waits for a [`DiskEvent`].
-    pub fn add_disk_trigger(&mut self, event: DiskEvent, countdown: Countdown) {
-        self.disk_triggers.add(event, countdown);
-    }
-
-    /// Prevents all pending disk triggers from firing.
-    pub fn disable_disk_triggers(&mut self) {
-        self.disk_triggers.disable_all();
-    }
-
-    /// The disk triggers whose event has not occurred.
-    pub fn unfired_disk_triggers(&self) -> impl Iterator<Item = &Countdown> {
-        self.disk_triggers.unfired()
-    }
-
-    /// Records all disk events from now on.
-    pub fn start_recording_disk_events(&mut self) {
-        self.disk_triggers.start_recording();
-    }
-
-    /// The recorded disk events, as (start time of trigger delays, host, event name).
-    pub fn recorded_disk_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
-        self.disk_triggers.recorded_events()
-    }
-
-    /// Returns the plan entries that a disk event triggers, with their delays.
-    pub(super) fn on_disk_event(
-        &mut self,
-        event: DiskEvent,
-        host: usize,
-        from: Time,
-    ) -> Vec<(usize, Time)> {
-        self.disk_triggers.record_event(event, host, from);
-        self.disk_triggers.fire_matching(event, host)
     }
 }

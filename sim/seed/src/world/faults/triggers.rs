@@ -84,7 +84,7 @@ impl DiskEvent {
 /// The plan's triggers that wait for disk events, which are active only during the load phase. Also
 /// records the disk events if the run has a full trace.
 #[derive(Debug, Default)]
-pub(super) struct DiskTriggers {
+pub(crate) struct DiskTriggers {
     active: Vec<(DiskEvent, Countdown)>,
     /// Triggers that were disabled before they fired.
     disabled: Vec<(DiskEvent, Countdown)>,
