@@ -19,8 +19,8 @@ use crate::Time;
 use crate::madsim_clock::MadsimClock;
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, wake_task};
 use event_queue::EventQueue;
-use requests::RequestTable;
 pub(crate) use requests::{CompletedRequest, FreedRequest, PendingRequest, WaitReason};
+use requests::{RequestState, RequestTable};
 pub(crate) use task::{Task, TaskFuture};
 
 /// The tasks of one host.
@@ -157,12 +157,14 @@ impl Scheduler {
     /// Creates a pending request for the current task.
     #[inline]
     pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
-        self.requests.insert_pending(host, self.current_task.unwrap_or(u64::MAX), reason)
+        let task = self.current_task.unwrap_or(u64::MAX);
+        self.requests.insert(host, task, RequestState::Pending(reason))
     }
 
     /// Creates a request that is already complete.
     pub fn open_completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
-        self.requests.insert_completed(host, self.current_task.unwrap_or(u64::MAX), outcome)
+        let task = self.current_task.unwrap_or(u64::MAX);
+        self.requests.insert(host, task, RequestState::Done(outcome))
     }
 
     #[inline]

@@ -55,7 +55,7 @@ pub(crate) struct CompletedRequest {
 }
 
 #[derive(Default)]
-enum RequestState {
+pub(super) enum RequestState {
     #[default]
     Free,
     Pending(WaitReason),
@@ -115,31 +115,7 @@ pub(super) struct RequestTable {
 
 impl RequestTable {
     #[inline(always)]
-    pub fn insert_pending(&mut self, host: usize, task: u64, reason: WaitReason) -> Ticket {
-        let held_thread = match reason {
-            WaitReason::CpuWork(thread) | WaitReason::BlockedThread(thread) => Some(thread),
-            _ => None,
-        };
-        self.insert(host, task, RequestState::Pending(reason), held_thread)
-    }
-
-    pub fn insert_completed(
-        &mut self,
-        host: usize,
-        task: u64,
-        outcome: io::Result<OpOutput>,
-    ) -> Ticket {
-        self.insert(host, task, RequestState::Done(outcome), None)
-    }
-
-    #[inline(always)]
-    fn insert(
-        &mut self,
-        host: usize,
-        task: u64,
-        state: RequestState,
-        held_thread: Option<u32>,
-    ) -> Ticket {
+    pub fn insert(&mut self, host: usize, task: u64, state: RequestState) -> Ticket {
         let index = self.free_slots.pop().unwrap_or_else(|| self.add_slot());
         let slot = &mut self.slots[index];
         assert!(
@@ -148,8 +124,13 @@ impl RequestTable {
         );
         slot.host = host;
         slot.task = task;
+        slot.occupied_thread = match state {
+            RequestState::Pending(WaitReason::CpuWork(id) | WaitReason::BlockedThread(id)) => {
+                Some(id)
+            }
+            _ => None,
+        };
         slot.state = state;
-        slot.occupied_thread = held_thread;
         self.ticket_at(index)
     }
 
