@@ -10,7 +10,7 @@ use super::{Engine, FaultPlanEntry, RunPhase};
 use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
-use crate::model::files::Survivor;
+use crate::model::files::SurvivorsByHost;
 use crate::plan::{DrawnFault, FiredFault, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, World};
@@ -25,8 +25,8 @@ impl Engine {
         let history = shared.history();
         self.add_firing_plan_entries(&world, plan_entry);
         let (plan, fault) = &self.config.fault_plan[plan_entry];
-        let mut control =
-            FaultControl::new(&mut world, plan_entry, fault_stream_key(plan), RNG_STEP_FAULT_BEGIN);
+        let key = fault_stream_key(plan);
+        let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_BEGIN);
         let (hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {
                 control.replayed_power_losses = fired.recorded_survivors().cloned();
@@ -37,9 +37,6 @@ impl Engine {
             }
             FaultPlanEntry::Sampled(sampled) => {
                 let hosts = select_hosts(&mut control, &history, sampled, event_host);
-                let kind = sampled.kind.clone();
-                let params = sampled.params.clone();
-                let names = hosts.iter().map(|h| control.host_name(*h)).collect();
                 let trigger = match (&sampled.timing, event_host) {
                     (
                         Timing::Triggered {
@@ -48,7 +45,7 @@ impl Engine {
                         Some(host),
                     ) => {
                         if !hosts.is_empty() {
-                            control.world.env.sites.count_fault(*site, &kind);
+                            control.world.env.sites.count_fault(*site, &sampled.kind);
                         }
                         let site = control.world.env.sites.name_of(*site);
                         format!(
@@ -62,21 +59,16 @@ impl Engine {
                     }
                     (timing, _) => timing.to_string(),
                 };
-                let lasts = sampled.lasts;
-                let origin = sampled.origin;
-                let survivors = Vec::new();
-                let targets = names;
-                let when = None;
                 let fired = FiredFault {
-                    kind,
-                    params,
-                    hosts: targets,
+                    kind: sampled.kind.clone(),
+                    params: sampled.params.clone(),
+                    hosts: hosts.iter().map(|h| control.host_name(*h)).collect(),
                     at,
                     trigger,
-                    lasts,
-                    survivors,
-                    origin,
-                    when,
+                    lasts: sampled.lasts,
+                    survivors: Vec::new(),
+                    origin: sampled.origin,
+                    when: None,
                 };
                 (hosts, fired)
             }
@@ -95,19 +87,11 @@ impl Engine {
         control.latest_end_time =
             if fired.lasts > 0 { deadline.min(fired.at + fired.lasts) } else { deadline };
         let text = fault.begin(&mut control, &hosts);
-        let survivors = control.power_loss_outcomes;
-        let repeats = control.follow_ups;
-        fired.survivors = survivors_by_host_name(&world, survivors);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
-            world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
+            control.world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
         }
-        for (after, action_number) in repeats {
-            world
-                .env
-                .scheduler
-                .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
-        }
+        fired.survivors = finish_action(control, at);
         // The fault's own event precedes the events that it caused.
         let kind = fired.kind.clone();
         world.env.event_outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
@@ -139,27 +123,16 @@ impl Engine {
         };
         let mut world = self.run_handle.world();
         let (plan, fault) = &self.config.fault_plan[plan_entry];
-        world.env.add_to_digest("again", fault_stream_key(plan), number);
-        let mut control = FaultControl::new(
-            &mut world,
-            plan_entry,
-            fault_stream_key(plan),
-            RNG_STEP_FAULT_FOLLOW_UP + number,
-        );
+        let key = fault_stream_key(plan);
+        world.env.add_to_digest("again", key, number);
+        let mut control =
+            FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_FOLLOW_UP + number);
         if let FaultPlanEntry::Replayed(fired, _) = plan {
             control.replayed_power_losses = fired.recorded_survivors().cloned();
         }
         fault.again(&mut control, hosts, number);
         control.announce_clock_changes(plan.kind_and_params().0);
-        let survivors = control.power_loss_outcomes;
-        let repeats = control.follow_ups;
-        let survivors = survivors_by_host_name(&world, survivors);
-        for (after, action_number) in repeats {
-            world
-                .env
-                .scheduler
-                .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
-        }
+        let survivors = finish_action(control, at);
         if let Some((_, fired)) =
             self.report.fired_faults.iter_mut().find(|(l, _)| *l == plan_entry)
         {
@@ -172,13 +145,9 @@ impl Engine {
         let Some(i) = self.active_faults.iter().position(|(l, _)| *l == plan_entry) else { return };
         let (_, hosts) = self.active_faults.remove(i);
         let mut world = self.run_handle.world();
-        let mut control = FaultControl::new(
-            &mut world,
-            plan_entry,
-            fault_stream_key(&self.config.fault_plan[plan_entry].0),
-            RNG_STEP_FAULT_END,
-        );
         let (plan, fault) = &self.config.fault_plan[plan_entry];
+        let key = fault_stream_key(plan);
+        let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_END);
         fault.end(&mut control, &hosts);
         control.announce_clock_changes(plan.kind_and_params().0);
     }
@@ -190,13 +159,17 @@ const RNG_STEP_FAULT_BEGIN: u64 = 0;
 const RNG_STEP_FAULT_END: u64 = 1;
 const RNG_STEP_FAULT_FOLLOW_UP: u64 = 2;
 
-/// Replaces the host indices in power-loss outcomes with host names.
-fn survivors_by_host_name(
-    world: &World,
-    survivors: Vec<(usize, Vec<Survivor>)>,
-) -> Vec<(String, Vec<Survivor>)> {
-    let name = |(host, list): (usize, _)| (world.env.hosts[host].name().to_string(), list);
-    survivors.into_iter().map(name).collect()
+/// Schedules the follow-ups of an action that was due at `at`. Returns what survived its power
+/// losses, by host name.
+fn finish_action(control: FaultControl<'_>, at: Time) -> SurvivorsByHost {
+    let plan_entry = control.plan_entry_index;
+    let env = &mut control.world.env;
+    for (after, action_number) in control.follow_ups {
+        env.scheduler
+            .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
+    }
+    let name = |(host, list): (usize, _)| (env.hosts[host].name().to_string(), list);
+    control.power_loss_outcomes.into_iter().map(name).collect()
 }
 
 /// Returns the key of a planned fault's random streams. It depends on the fault's position in the
