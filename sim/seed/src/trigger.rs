@@ -42,7 +42,11 @@ pub(crate) struct SourceKey {
     pub parse: fn(&str, &[&str]) -> Result<TriggerSource, String>,
 }
 
-const fn field(name: &'static str, kind: &'static str, about: &'static str) -> SettingField {
+pub(crate) const fn field(
+    name: &'static str,
+    kind: &'static str,
+    about: &'static str,
+) -> SettingField {
     SettingField { name, kind, about, default: "", allowed: "" }
 }
 

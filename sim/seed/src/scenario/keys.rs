@@ -10,60 +10,35 @@ use super::fault_limits::{SwarmTable, ToleratesTable};
 use super::settings::{OptionalCheckKeys, OptionalCiKeys, OptionalNodeKeys, OptionalTopLevelKeys};
 use super::{CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys};
 use crate::plan::FaultHead;
-use crate::trigger::SOURCE_KEYS;
+use crate::trigger::{SOURCE_KEYS, field};
 
 /// A table's name and its keys.
 pub type TableSchema = (&'static str, Vec<SettingField>);
 
-fn with_extra_keys(
-    declared: Vec<SettingField>,
-    extra: &[(&'static str, &'static str, &'static str)],
-) -> Vec<SettingField> {
-    let to_field = |(name, kind, about): &(&'static str, &'static str, &'static str)| {
-        let default = "";
-        let allowed = "";
-        SettingField { name, about, kind, default, allowed }
-    };
-    declared.into_iter().chain(extra.iter().map(to_field)).collect()
-}
-
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
 pub fn table_schemas() -> Vec<TableSchema> {
-    vec![
-        (
-            "",
-            with_extra_keys(
-                [TopLevelKeys::fields(), OptionalTopLevelKeys::fields()].concat(),
-                TOP_LEVEL_KEY_DOCS,
-            ),
-        ),
-        ("cluster", with_extra_keys(Cluster::fields(), CLUSTER_KEY_DOCS)),
-        ("cluster.config", OptionalNodeKeys::fields()),
-        ("workload", with_extra_keys(Vec::new(), WORKLOAD_KEY_DOCS)),
-        ("swarm", with_extra_keys(SwarmTable::fields(), SWARM_KEY_DOCS)),
-        ("tolerates", ToleratesTable::fields()),
-        ("fault", with_extra_keys(FaultHead::fields(), FAULT_KEY_DOCS)),
-        (
-            "when",
-            with_extra_keys(
-                SOURCE_KEYS.iter().map(|key| key.field.clone()).collect(),
-                WHEN_KEY_DOCS,
-            ),
-        ),
-        (
-            "check",
-            with_extra_keys(
-                [CheckTable::fields(), OptionalCheckKeys::fields()].concat(),
-                CHECK_KEY_DOCS,
-            ),
-        ),
-        ("shows", with_extra_keys(ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS)),
-        ("incident", PublishedIncident::fields()),
-        ("measure", with_extra_keys(Vec::new(), MEASURE_KEY_DOCS)),
-        ("ci", [CiBudget::fields(), OptionalCiKeys::fields()].concat()),
-        ("limits", Limits::fields()),
-        ("claim", with_extra_keys(Vec::new(), CLAIM_KEY_DOCS)),
-    ]
+    let tables: [(&str, Vec<SettingField>, KeyDocs); _] = [
+        ("", [TopLevelKeys::fields(), OptionalTopLevelKeys::fields()].concat(), TOP_LEVEL_KEY_DOCS),
+        ("cluster", Cluster::fields(), CLUSTER_KEY_DOCS),
+        ("cluster.config", OptionalNodeKeys::fields(), &[]),
+        ("workload", Vec::new(), WORKLOAD_KEY_DOCS),
+        ("swarm", SwarmTable::fields(), SWARM_KEY_DOCS),
+        ("tolerates", ToleratesTable::fields(), &[]),
+        ("fault", FaultHead::fields(), FAULT_KEY_DOCS),
+        ("when", SOURCE_KEYS.iter().map(|key| key.field.clone()).collect(), WHEN_KEY_DOCS),
+        ("check", [CheckTable::fields(), OptionalCheckKeys::fields()].concat(), CHECK_KEY_DOCS),
+        ("shows", ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS),
+        ("incident", PublishedIncident::fields(), &[]),
+        ("measure", Vec::new(), MEASURE_KEY_DOCS),
+        ("ci", [CiBudget::fields(), OptionalCiKeys::fields()].concat(), &[]),
+        ("limits", Limits::fields(), &[]),
+        ("claim", Vec::new(), CLAIM_KEY_DOCS),
+    ];
+    let schema = |(table, mut fields, docs): (&'static str, Vec<SettingField>, KeyDocs)| {
+        fields.extend(docs.iter().map(|&(name, kind, about)| field(name, kind, about)));
+        (table, fields)
+    };
+    tables.map(schema).into()
 }
 
 type KeyDocs = &'static [(&'static str, &'static str, &'static str)];
