@@ -39,20 +39,11 @@ impl SkippedOps {
     /// Operations that are adjacent in `known` are merged into a range.
     pub fn keeping(kept: &BTreeSet<ClientOpId>, known: &BTreeSet<ClientOpId>) -> SkippedOps {
         let mut ranges = OpRangesByClient::new();
-        let mut last: Option<ClientOpId> = None;
-        for op @ (client, number) in known.iter().copied() {
-            if !kept.contains(&op) {
-                last = None;
-                continue;
-            }
-            let list = ranges.entry(client).or_default();
-            match (list.last_mut(), last) {
-                (Some(range), Some((previous_client, _))) if previous_client == client => {
-                    range.1 = number
-                }
-                _ => list.push((number, number)),
-            }
-            last = Some(op);
+        let known: Vec<ClientOpId> = known.iter().copied().collect();
+        let runs = known.chunk_by(|a, b| a.0 == b.0 && kept.contains(a) == kept.contains(b));
+        for run in runs.filter(|run| kept.contains(&run[0])) {
+            let (client, first) = run[0];
+            ranges.entry(client).or_default().push((first, run[run.len() - 1].1));
         }
         SkippedOps::Keeps(ranges)
     }
