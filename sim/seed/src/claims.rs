@@ -225,8 +225,6 @@ fn read_claim_row(
         r.add_problem(&format!("{section}.report"), "a claim needs `report`");
     }
     let (report, document) = registry.lookup_published_report(&report_name);
-    let report = report.to_string();
-    let document = document.to_string();
     let note = r.read_scalar(section, "note").unwrap_or_default();
     let sized = r.read_scalar(section, "sized");
     if sized.as_ref().is_some_and(|sized| !matches!(sized.as_str(), "true" | "false")) {
@@ -249,10 +247,9 @@ fn read_claim_row(
         let why = "a `contradicted` claim needs a `note` that cites the contradicting source";
         r.add_problem(&format!("{section}.role"), why);
     }
-    let location = location.unwrap_or_default();
     let row = ClaimRow {
-        report,
-        document,
+        report: report.to_string(),
+        document: document.to_string(),
         row,
         claim,
         value,
@@ -261,7 +258,7 @@ fn read_claim_row(
         provenance,
         sized,
         note,
-        place: location,
+        place: location.unwrap_or_default(),
     };
     (r.problems.len() == problems_before).then_some(row)
 }

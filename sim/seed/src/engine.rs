@@ -264,16 +264,14 @@ impl Engine {
                 world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
             }
         }
-        let armed_plan_entries = 0..config.first_branch_entry;
-        let planned = config.fault_plan.len();
         Engine {
             run_handle,
-            config,
             phase: RunPhase::Boot,
             phase_name: "boot",
             load_started_at: 0,
-            original_plan_len: planned,
-            armed_plan_entries,
+            original_plan_len: config.fault_plan.len(),
+            armed_plan_entries: 0..config.first_branch_entry,
+            config,
             active_faults: Vec::new(),
             clients: RunningClients::default(),
             startup: Startup::default(),

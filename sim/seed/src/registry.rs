@@ -72,30 +72,22 @@ impl<T> Definition<T> {
         about: &'static str,
         make: impl Fn(&Params) -> ResultOrParamError<T> + Send + Sync + 'static,
     ) -> Definition<T> {
-        let fields = C::fields();
-        let factory = Box::new(make);
-        let events = &[];
-        let bugs = &[];
-        let dated = false;
-        let promises = &[];
-        let fits = None;
-        let default_duration_jitter = None;
         Definition {
             word,
             about,
-            fields,
-            events,
-            plants: bugs,
-            dated,
-            promises,
-            default_duration_jitter,
+            fields: C::fields(),
+            events: &[],
+            plants: &[],
+            dated: false,
+            promises: &[],
+            default_duration_jitter: None,
             readiness: None,
             service: None,
             validate_values: |params| parse_settings::<C>(params).map(drop),
             is_unmodified_code: false,
             fault_properties: FaultProperties::NONE,
-            factory,
-            host_count_validator: fits,
+            factory: Box::new(make),
+            host_count_validator: None,
         }
     }
 

@@ -192,15 +192,13 @@ impl Client {
     /// gets no retry hints. A workload that waits for another host's event
     /// ([`Client::wait_for_event`]) cannot run on a real host.
     pub fn real(host: Host, members: Members, number: u64) -> Client {
-        let skipped_ops = Arc::default();
-        let run_handle = RunHandle::unstarted();
         Client {
             host,
             number,
             index: number,
             members,
-            skipped_ops,
-            run_handle,
+            skipped_ops: Arc::default(),
+            run_handle: RunHandle::unstarted(),
             host_index: 0,
             settle: Duration::ZERO,
             load_duration: Duration::ZERO,

@@ -43,9 +43,6 @@ impl FaultControl<'_> {
         key: u64,
         step: u64,
     ) -> FaultControl<'_> {
-        let replayed_power_losses = None;
-        let outcomes = Vec::new();
-        let follow_ups = Vec::new();
         let recorded_choices_rng = world.env.rng_streams.stream("fire", key, step);
         let action_rng = world.env.rng_streams.stream("act", key, step);
         FaultControl {
@@ -54,9 +51,9 @@ impl FaultControl<'_> {
             recorded_choices_rng,
             action_rng,
             stream_key: key,
-            replayed_power_losses,
-            power_loss_outcomes: outcomes,
-            follow_ups,
+            replayed_power_losses: None,
+            power_loss_outcomes: Vec::new(),
+            follow_ups: Vec::new(),
             latest_end_time: Time::MAX,
             hosts_with_new_clock_rate: Vec::new(),
         }

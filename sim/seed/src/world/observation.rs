@@ -151,13 +151,11 @@ impl OptionalObserver {
         nodes: usize,
     ) -> OptionalObserver {
         lock_ignoring_poison(&observer).begin(names, nodes);
-        let unread_message_ids = BTreeMap::new();
-        let pending_requests = BTreeMap::new();
         OptionalObserver(Some(Box::new(ObserverState {
             observer,
             messages_sent: 0,
-            unread_message_ids,
-            pending_requests,
+            unread_message_ids: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
         })))
     }
 
