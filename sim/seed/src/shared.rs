@@ -17,7 +17,6 @@ use std::thread::LocalKey;
 use host::Event;
 use madsim::plugin::Simulator;
 use madsim::rand::GlobalRng;
-use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 
 use crate::history::History;
@@ -179,10 +178,6 @@ impl Simulator for MadsimPlugin {
     fn new(_: &GlobalRng, _: &TimeHandle, _: &madsim::Config) -> MadsimPlugin {
         MadsimPlugin { shared: Arc::new(RunHandle::unstarted()) }
     }
-
-    fn create_node(&self, _: NodeId) {}
-
-    fn reset_node(&self, _: NodeId) {}
 }
 
 #[cfg(not(without_compat))]
