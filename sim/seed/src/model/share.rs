@@ -125,9 +125,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// Freezes all servers. Running jobs keep their server but make no progress. Freezes nest.
     pub fn freeze(&mut self, now: Time) {
         self.process_events_until(now);
-        if self.freeze_count == 0 {
-            self.charge_running_jobs(now);
-        }
+        self.charge_running_jobs(now);
         self.freeze_count += 1;
     }
 
@@ -181,9 +179,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
     /// entirely.
     pub fn set_speed(&mut self, now: Time, ppm: u32) {
         self.process_events_until(now);
-        if self.freeze_count == 0 {
-            self.charge_running_jobs(now);
-        }
+        self.charge_running_jobs(now);
         self.speed_ppm = ppm.max(1);
         self.update_completion_times();
     }
@@ -325,9 +321,7 @@ impl<K: Ord + Copy> RoundRobin<K> {
 
     /// Takes the server away from its key, whose job keeps its remaining work.
     fn deschedule(&mut self, at: Time, server: usize) {
-        if self.freeze_count == 0 {
-            self.charge_running_job(at, server);
-        }
+        self.charge_running_job(at, server);
         let running = self.servers[server].take().expect("a busy server");
         self.queues.get_mut(&running.key).expect("a running key has a queue").current_server = None;
         self.start_next_slice(at, server);
@@ -379,6 +373,9 @@ impl<K: Ord + Copy> RoundRobin<K> {
     }
 
     fn charge_running_job(&mut self, now: Time, server: usize) {
+        if self.freeze_count > 0 {
+            return;
+        }
         let Some(running) = self.servers[server].as_mut() else { return };
         let queue = self.queues.get_mut(&running.key).expect("a running key has a queue");
         let job = queue.jobs.front_mut().expect("a running key has a job");
