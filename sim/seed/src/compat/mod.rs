@@ -1,6 +1,28 @@
 //! Names from earlier releases. They forward to today's, and are hidden from the docs. This workspace
 //! does not use them: CI also compiles it with `--cfg without_compat`, which removes this module.
 
+/// Defines a hidden method with a released name and signature, which calls the method after `=`.
+macro_rules! renamed {
+    (fn $old:ident(&self $(, $name:ident: $type:ty)*) $(-> $output:ty)? = $new:ident) => {
+        #[doc(hidden)]
+        pub fn $old(&self $(, $name: $type)*) $(-> $output)? {
+            self.$new($($name),*)
+        }
+    };
+    (fn $old:ident(&mut self $(, $name:ident: $type:ty)*) $(-> $output:ty)? = $new:ident) => {
+        #[doc(hidden)]
+        pub fn $old(&mut self $(, $name: $type)*) $(-> $output)? {
+            self.$new($($name),*)
+        }
+    };
+    (fn $old:ident(self $(, $name:ident: $type:ty)*) $(-> $output:ty)? = $new:ident) => {
+        #[doc(hidden)]
+        pub fn $old(self $(, $name: $type)*) $(-> $output)? {
+            self.$new($($name),*)
+        }
+    };
+}
+
 mod files;
 
 use std::collections::BTreeMap;
@@ -238,105 +260,26 @@ pub mod model {
 }
 
 impl CheckView<'_> {
-    #[doc(hidden)]
-    pub fn nodes(&self) -> usize {
-        self.node_count()
-    }
-
-    #[doc(hidden)]
-    pub fn hosts(&self) -> usize {
-        self.host_count()
-    }
-
-    #[doc(hidden)]
-    pub fn instants(&self) -> PhaseTimes {
-        self.phase_times()
-    }
-
-    #[doc(hidden)]
-    pub fn tasks(&self, host: usize) -> usize {
-        self.task_count(host)
-    }
-
-    #[doc(hidden)]
-    pub fn spawned(&self, host: usize) -> u64 {
-        self.spawned_task_count(host)
-    }
-
-    #[doc(hidden)]
-    pub fn name(&self, host: usize) -> &str {
-        self.host_name(host)
-    }
-
-    #[doc(hidden)]
-    pub fn live(&self, host: usize) -> bool {
-        self.is_live(host)
-    }
-
-    #[doc(hidden)]
-    pub fn paused(&self, host: usize) -> bool {
-        self.is_paused(host)
-    }
-
-    #[doc(hidden)]
-    pub fn disturbed(&self) -> bool {
-        self.is_any_node_unavailable()
-    }
-
-    #[doc(hidden)]
-    pub fn damaged(&self, host: usize) -> bool {
-        self.has_disk_damage(host)
-    }
-
-    #[doc(hidden)]
-    pub fn forgot(&self, host: usize) -> bool {
-        self.has_silent_data_loss(host)
-    }
-
-    #[doc(hidden)]
-    pub fn refused(&self, host: usize) -> bool {
-        self.has_refused_to_serve(host)
-    }
-
-    #[doc(hidden)]
-    pub fn overdue(&self) -> bool {
-        self.is_recovery_overdue()
-    }
-
-    #[doc(hidden)]
-    pub fn true_time(&self, host: usize, mono_ns: u64) -> Time {
-        self.virtual_time_at_mono(host, mono_ns)
-    }
-
-    #[doc(hidden)]
-    pub fn boot(&self, host: usize) -> u32 {
-        self.boot_number(host)
-    }
-
-    #[doc(hidden)]
-    pub fn written(&self, host: usize, class: &str) -> u64 {
-        self.written_bytes(host, class)
-    }
-
-    #[doc(hidden)]
-    pub fn bytes_below(&self, host: usize, prefix: &str) -> u64 {
-        self.file_bytes_with_prefix(host, prefix)
-    }
-
-    #[doc(hidden)]
-    pub fn held(&self, host: usize) -> u64 {
-        self.memory_bytes(host)
-    }
-
-    #[doc(hidden)]
-    pub fn held_max(&self, host: usize) -> u64 {
-        self.peak_memory_bytes(host)
-    }
-
-    #[doc(hidden)]
-    pub fn allocated(&self, host: usize) -> u64 {
-        self.total_allocated_bytes(host)
-    }
+    renamed!(fn nodes(&self) -> usize = node_count);
+    renamed!(fn hosts(&self) -> usize = host_count);
+    renamed!(fn instants(&self) -> PhaseTimes = phase_times);
+    renamed!(fn tasks(&self, host: usize) -> usize = task_count);
+    renamed!(fn spawned(&self, host: usize) -> u64 = spawned_task_count);
+    renamed!(fn name(&self, host: usize) -> &str = host_name);
+    renamed!(fn live(&self, host: usize) -> bool = is_live);
+    renamed!(fn paused(&self, host: usize) -> bool = is_paused);
+    renamed!(fn disturbed(&self) -> bool = is_any_node_unavailable);
+    renamed!(fn damaged(&self, host: usize) -> bool = has_disk_damage);
+    renamed!(fn forgot(&self, host: usize) -> bool = has_silent_data_loss);
+    renamed!(fn refused(&self, host: usize) -> bool = has_refused_to_serve);
+    renamed!(fn overdue(&self) -> bool = is_recovery_overdue);
+    renamed!(fn true_time(&self, host: usize, mono_ns: u64) -> Time = virtual_time_at_mono);
+    renamed!(fn boot(&self, host: usize) -> u32 = boot_number);
+    renamed!(fn written(&self, host: usize, class: &str) -> u64 = written_bytes);
+    renamed!(fn bytes_below(&self, host: usize, prefix: &str) -> u64 = file_bytes_with_prefix);
+    renamed!(fn held(&self, host: usize) -> u64 = memory_bytes);
+    renamed!(fn held_max(&self, host: usize) -> u64 = peak_memory_bytes);
+    renamed!(fn allocated(&self, host: usize) -> u64 = total_allocated_bytes);
 }
 
 impl Finding {
@@ -347,142 +290,64 @@ impl Finding {
 }
 
 impl MetricUnit {
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.as_str()
-    }
+    renamed!(fn word(self) -> &'static str = as_str);
 }
 
 impl ClaimRole {
     #[doc(hidden)]
     pub const WORDS: [(&'static str, &'static str); 5] = Self::KEYWORDS;
 
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.keyword()
-    }
+    renamed!(fn word(self) -> &'static str = keyword);
 }
 
 impl Provenance {
     #[doc(hidden)]
     pub const WORDS: [(&'static str, &'static str); 3] = Self::KEYWORDS;
 
-    #[doc(hidden)]
-    pub fn word(self) -> &'static str {
-        self.keyword()
-    }
+    renamed!(fn word(self) -> &'static str = keyword);
 }
 
 impl Dimension {
-    #[doc(hidden)]
-    pub fn fits(self, unit: &str) -> bool {
-        self.matches_unit(unit)
-    }
+    renamed!(fn fits(self, unit: &str) -> bool = matches_unit);
 }
 
 impl PrintedFigure {
-    #[doc(hidden)]
-    pub fn show(&self, value: f64) -> String {
-        self.format_in_same_unit(value)
-    }
+    renamed!(fn show(&self, value: f64) -> String = format_in_same_unit);
 }
 
 impl PublishedValue {
-    #[doc(hidden)]
-    pub fn model(&self) -> &PrintedFigure {
-        self.figure_for_formatting()
-    }
+    renamed!(fn model(&self) -> &PrintedFigure = figure_for_formatting);
 }
 
 impl Digest {
-    #[doc(hidden)]
-    pub fn keep(&mut self, window: Range<u64>) {
-        self.set_recorded_range(window)
-    }
-
-    #[doc(hidden)]
-    pub fn tell(&mut self, at: Time, host: &str, text: String) {
-        self.set_last_entry_text(at, host, text)
-    }
-
-    #[doc(hidden)]
-    pub fn entries(&self) -> u64 {
-        self.entry_count()
-    }
+    renamed!(fn keep(&mut self, window: Range<u64>) = set_recorded_range);
+    renamed!(fn tell(&mut self, at: Time, host: &str, text: String) = set_last_entry_text);
+    renamed!(fn entries(&self) -> u64 = entry_count);
 }
 
 impl JitterStream {
-    #[doc(hidden)]
-    pub fn draw(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64 {
-        self.sample(streams, stream, key, now_ns)
-    }
+    renamed!(
+        fn draw(&mut self, streams: &RandomStreams, stream: &str, key: u64, now_ns: u64) -> u64
+            = sample
+    );
 }
 
 impl FaultControl<'_> {
-    #[doc(hidden)]
-    pub fn change(&mut self, host: usize, changes: &NodeSettingOverrides) {
-        self.override_settings(host, changes)
-    }
-
-    #[doc(hidden)]
-    pub fn some_clients(&mut self, probability: Ratio) -> Vec<usize> {
-        self.sample_clients(probability)
-    }
-
-    #[doc(hidden)]
-    pub fn urge(&mut self, host: usize, retry_override: RetryOverride) {
-        self.set_retry_override(host, retry_override)
-    }
-
-    #[doc(hidden)]
-    pub fn calm(&mut self) {
-        self.clear_retry_overrides()
-    }
-
-    #[doc(hidden)]
-    pub fn again(&mut self, after_ns: Time, number: u64) {
-        self.schedule_follow_up(after_ns, number)
-    }
-
-    #[doc(hidden)]
-    pub fn nodes(&self) -> usize {
-        self.node_count()
-    }
-
-    #[doc(hidden)]
-    pub fn hosts(&self) -> usize {
-        self.host_count()
-    }
-
-    #[doc(hidden)]
-    pub fn name(&self, host: usize) -> String {
-        self.host_name(host)
-    }
-
-    #[doc(hidden)]
-    pub fn choice(&self, name: &str) -> Rng {
-        self.repeatable_rng(name)
-    }
-
-    #[doc(hidden)]
-    pub fn over(&mut self, kind: &'static str, hosts: &[usize]) {
-        self.emit_fault_ended(kind, hosts)
-    }
-
-    #[doc(hidden)]
-    pub fn effect(&mut self, count: u64) {
-        self.add_effects(count)
-    }
-
-    #[doc(hidden)]
-    pub fn io(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
-        self.inject_io_fault(host, prefix, io_fault)
-    }
-
-    #[doc(hidden)]
-    pub fn no_io(&mut self, host: usize) {
-        self.clear_io_fault(host)
-    }
+    renamed!(fn change(&mut self, host: usize, changes: &NodeSettingOverrides) = override_settings);
+    renamed!(fn some_clients(&mut self, probability: Ratio) -> Vec<usize> = sample_clients);
+    renamed!(fn urge(&mut self, host: usize, retry_override: RetryOverride) = set_retry_override);
+    renamed!(fn calm(&mut self) = clear_retry_overrides);
+    renamed!(fn again(&mut self, after_ns: Time, number: u64) = schedule_follow_up);
+    renamed!(fn nodes(&self) -> usize = node_count);
+    renamed!(fn hosts(&self) -> usize = host_count);
+    renamed!(fn name(&self, host: usize) -> String = host_name);
+    renamed!(fn choice(&self, name: &str) -> Rng = repeatable_rng);
+    renamed!(fn over(&mut self, kind: &'static str, hosts: &[usize]) = emit_fault_ended);
+    renamed!(fn effect(&mut self, count: u64) = add_effects);
+    renamed!(
+        fn io(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool = inject_io_fault
+    );
+    renamed!(fn no_io(&mut self, host: usize) = clear_io_fault);
 
     #[doc(hidden)]
     pub fn damage(
@@ -495,164 +360,56 @@ impl FaultControl<'_> {
         self.corrupt_files(host, prefix, location_count, spec)
     }
 
-    #[doc(hidden)]
-    pub fn unwipe(&mut self, host: usize) {
-        self.boot_after_wipe(host)
-    }
-
-    #[doc(hidden)]
-    pub fn copy_disk(&mut self, host: usize) -> bool {
-        self.snapshot_disk(host)
-    }
-
-    #[doc(hidden)]
-    pub fn restore_disk(&mut self, host: usize) {
-        self.restore_disk_snapshot(host)
-    }
-
-    #[doc(hidden)]
-    pub fn spare_tasks(&mut self, host: usize) {
-        self.cancel_task_panics(host)
-    }
-
-    #[doc(hidden)]
-    pub fn forget_connections(&mut self, from: usize, to: usize) {
-        self.blackhole_connections(from, to)
-    }
-
-    #[doc(hidden)]
-    pub fn know_connections(&mut self, from: usize, to: usize) {
-        self.unblackhole_connections(from, to)
-    }
-
-    #[doc(hidden)]
-    pub fn keep_frames(&mut self, from: usize, to: usize) {
-        self.undo_lose_frames(from, to)
-    }
-
-    #[doc(hidden)]
-    pub fn spare_frames(&mut self, from: usize, to: usize) {
-        self.end_message_fault(from, to)
-    }
+    renamed!(fn unwipe(&mut self, host: usize) = boot_after_wipe);
+    renamed!(fn copy_disk(&mut self, host: usize) -> bool = snapshot_disk);
+    renamed!(fn restore_disk(&mut self, host: usize) = restore_disk_snapshot);
+    renamed!(fn spare_tasks(&mut self, host: usize) = cancel_task_panics);
+    renamed!(fn forget_connections(&mut self, from: usize, to: usize) = blackhole_connections);
+    renamed!(fn know_connections(&mut self, from: usize, to: usize) = unblackhole_connections);
+    renamed!(fn keep_frames(&mut self, from: usize, to: usize) = undo_lose_frames);
+    renamed!(fn spare_frames(&mut self, from: usize, to: usize) = end_message_fault);
 }
 
 impl NodeSettingOverrides {
-    #[doc(hidden)]
-    pub fn told(&self) -> String {
-        self.timeline_suffix()
-    }
+    renamed!(fn told(&self) -> String = timeline_suffix);
 }
 
 impl History {
-    #[doc(hidden)]
-    pub fn violations(&mut self) -> Vec<Violation> {
-        self.take_violations()
-    }
-
-    #[doc(hidden)]
-    pub fn excused(&self) -> Vec<Excuse> {
-        self.excused_cases()
-    }
-
-    #[doc(hidden)]
-    pub fn claims(&self) -> u64 {
-        self.failable_check_count()
-    }
+    renamed!(fn violations(&mut self) -> Vec<Violation> = take_violations);
+    renamed!(fn excused(&self) -> Vec<Excuse> = excused_cases);
+    renamed!(fn claims(&self) -> u64 = failable_check_count);
 }
 
 impl HostClock {
-    #[doc(hidden)]
-    pub fn go_on(&mut self, now: Time) {
-        self.unstop(now)
-    }
-
-    #[doc(hidden)]
-    pub fn fall_asleep(&mut self, now: Time) {
-        self.suspend(now)
-    }
-
-    #[doc(hidden)]
-    pub fn wake(&mut self, now: Time) {
-        self.resume_from_suspend(now)
-    }
-
-    #[doc(hidden)]
-    pub fn slept(&self, now: Time) -> u64 {
-        self.total_suspended_ns(now)
-    }
-
-    #[doc(hidden)]
-    pub fn is_asleep(&self) -> bool {
-        self.is_suspended()
-    }
+    renamed!(fn go_on(&mut self, now: Time) = unstop);
+    renamed!(fn fall_asleep(&mut self, now: Time) = suspend);
+    renamed!(fn wake(&mut self, now: Time) = resume_from_suspend);
+    renamed!(fn slept(&self, now: Time) -> u64 = total_suspended_ns);
+    renamed!(fn is_asleep(&self) -> bool = is_suspended);
 }
 
 impl DirtyPageTracker {
-    #[doc(hidden)]
-    pub fn take(&mut self, file: FileNo) -> u64 {
-        self.start_writeback(file)
-    }
-
-    #[doc(hidden)]
-    pub fn landed(&mut self, file: FileNo, bytes: u64) {
-        self.finish_writeback(file, bytes)
-    }
-
-    #[doc(hidden)]
-    pub fn flying(&self, file: FileNo) -> u64 {
-        self.in_flight_bytes(file)
-    }
-
-    #[doc(hidden)]
-    pub fn oldest(&self) -> Option<Time> {
-        self.oldest_dirty_time()
-    }
-
-    #[doc(hidden)]
-    pub fn throttle(&self) -> Option<u64> {
-        self.bytes_over_limit()
-    }
-
-    #[doc(hidden)]
-    pub fn writeback_due(&self, now: Time) -> Option<FileNo> {
-        self.file_due_for_writeback(now)
-    }
-
-    #[doc(hidden)]
-    pub fn writeback_next(&self, now: Time) -> Option<Time> {
-        self.next_writeback_time(now)
-    }
+    renamed!(fn take(&mut self, file: FileNo) -> u64 = start_writeback);
+    renamed!(fn landed(&mut self, file: FileNo, bytes: u64) = finish_writeback);
+    renamed!(fn flying(&self, file: FileNo) -> u64 = in_flight_bytes);
+    renamed!(fn oldest(&self) -> Option<Time> = oldest_dirty_time);
+    renamed!(fn throttle(&self) -> Option<u64> = bytes_over_limit);
+    renamed!(fn writeback_due(&self, now: Time) -> Option<FileNo> = file_due_for_writeback);
+    renamed!(fn writeback_next(&self, now: Time) -> Option<Time> = next_writeback_time);
 }
 
 impl Link {
-    #[doc(hidden)]
-    pub fn lost_for(&self, now: Time, loss_sample: u64) -> u64 {
-        self.loss_delay_ns(now, loss_sample)
-    }
+    renamed!(fn lost_for(&self, now: Time, loss_sample: u64) -> u64 = loss_delay_ns);
 }
 
 impl Collection {
-    #[doc(hidden)]
-    pub fn then(self, next: Collection) -> Collection {
-        self.merge_with_next(next)
-    }
+    renamed!(fn then(self, next: Collection) -> Collection = merge_with_next);
 }
 
 impl Heap {
-    #[doc(hidden)]
-    pub fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> {
-        self.resize_claim(id, bytes)
-    }
-
-    #[doc(hidden)]
-    pub fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> {
-        self.allocate_garbage(bytes)
-    }
-
-    #[doc(hidden)]
-    pub fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> {
-        self.claim_totals_by_name()
-    }
+    renamed!(fn resize(&mut self, id: u64, bytes: u64) -> Result<(), AllocError> = resize_claim);
+    renamed!(fn allocate(&mut self, bytes: u64) -> Result<(), AllocError> = allocate_garbage);
+    renamed!(fn claimed(&self) -> BTreeMap<&'static str, (u64, u64)> = claim_totals_by_name);
 }
 
 impl MemoryParams {
@@ -661,10 +418,7 @@ impl MemoryParams {
 }
 
 impl<T: Copy> ActiveFaultValues<T> {
-    #[doc(hidden)]
-    pub fn latest(&self) -> Option<usize> {
-        self.latest_plan_entry()
-    }
+    renamed!(fn latest(&self) -> Option<usize> = latest_plan_entry);
 
     #[doc(hidden)]
     pub fn latest_with(&self, value: T) -> Option<usize>
@@ -676,20 +430,9 @@ impl<T: Copy> ActiveFaultValues<T> {
 }
 
 impl<K: Ord + Copy> RoundRobin<K> {
-    #[doc(hidden)]
-    pub fn next(&self) -> Option<Time> {
-        self.next_event_time()
-    }
-
-    #[doc(hidden)]
-    pub fn clear(&mut self, now: Time, key: K) {
-        self.clear_key(now, key)
-    }
-
-    #[doc(hidden)]
-    pub fn busy(&self) -> u32 {
-        self.busy_server_count()
-    }
+    renamed!(fn next(&self) -> Option<Time> = next_event_time);
+    renamed!(fn clear(&mut self, now: Time, key: K) = clear_key);
+    renamed!(fn busy(&self) -> u32 = busy_server_count);
 }
 
 impl CorruptionBudgets {
@@ -698,27 +441,13 @@ impl CorruptionBudgets {
         Self::largest_minority(nodes)
     }
 
-    #[doc(hidden)]
-    pub fn admits_damage(&mut self, host: usize) -> bool {
-        self.try_admit_damage(host)
-    }
-
-    #[doc(hidden)]
-    pub fn admits_forgetting(&mut self, host: usize) -> bool {
-        self.try_admit_silent_loss(host)
-    }
+    renamed!(fn admits_damage(&mut self, host: usize) -> bool = try_admit_damage);
+    renamed!(fn admits_forgetting(&mut self, host: usize) -> bool = try_admit_silent_loss);
 }
 
 impl Plan {
-    #[doc(hidden)]
-    pub fn is_whole(&self) -> bool {
-        self.runs_full_workload()
-    }
-
-    #[doc(hidden)]
-    pub fn artifact(&self) -> String {
-        self.to_toml()
-    }
+    renamed!(fn is_whole(&self) -> bool = runs_full_workload);
+    renamed!(fn artifact(&self) -> String = to_toml);
 }
 
 impl HostGroups {
@@ -729,31 +458,19 @@ impl HostGroups {
 }
 
 impl Swarm {
-    #[doc(hidden)]
-    pub fn is_off(&self, streams: &RandomStreams, kind: &str) -> bool {
-        self.disables_fault(streams, kind)
-    }
+    renamed!(fn is_off(&self, streams: &RandomStreams, kind: &str) -> bool = disables_fault);
 }
 
 impl Constant {
-    #[doc(hidden)]
-    pub fn price_of(&self) -> Option<&str> {
-        self.work_kind()
-    }
+    renamed!(fn price_of(&self) -> Option<&str> = work_kind);
 }
 
 impl Hardware {
-    #[doc(hidden)]
-    pub fn calm(&mut self) {
-        self.remove_jitter()
-    }
+    renamed!(fn calm(&mut self) = remove_jitter);
 }
 
 impl Registry {
-    #[doc(hidden)]
-    pub fn program(&self) -> &'static str {
-        self.launch_command()
-    }
+    renamed!(fn program(&self) -> &'static str = launch_command);
 
     #[doc(hidden)]
     pub fn report<'a>(&'a self, id: &'a str) -> (&'a str, &'a str) {
@@ -762,82 +479,46 @@ impl Registry {
 }
 
 impl<T> Definition<T> {
-    #[doc(hidden)]
-    pub fn takes(&self, name: &str, text: &str) -> Result<(), String> {
-        self.validate_param(name, text)
-    }
-
-    #[doc(hidden)]
-    pub fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> {
-        self.validate_host_count(params, hosts)
-    }
+    renamed!(fn takes(&self, name: &str, text: &str) -> Result<(), String> = validate_param);
+    renamed!(
+        fn fits(&self, params: &Params, hosts: u64) -> Result<(), String> = validate_host_count
+    );
 
     #[doc(hidden)]
     pub fn fitting<C: Settings>(self, fits: fn(&C, u64) -> Result<(), String>) -> Definition<T> {
         self.with_host_count_validator(fits)
     }
 
-    #[doc(hidden)]
-    pub fn dated(self) -> Definition<T> {
-        self.with_wall_clock_events()
-    }
-
-    #[doc(hidden)]
-    pub fn promising(self, promises: &'static [&'static str]) -> Definition<T> {
-        self.with_default_checks(promises)
-    }
+    renamed!(fn dated(self) -> Definition<T> = with_wall_clock_events);
+    renamed!(
+        fn promising(self, promises: &'static [&'static str]) -> Definition<T> = with_default_checks
+    );
 }
 
 impl Scenario {
-    #[doc(hidden)]
-    pub fn boot(&self, registry: &Registry, streams: &RandomStreams) -> Result<BootFn, String> {
-        self.node_boot_fn(registry, streams)
-    }
+    renamed!(
+        fn boot(&self, registry: &Registry, streams: &RandomStreams) -> Result<BootFn, String>
+            = node_boot_fn
+    );
 }
 
 impl Client {
-    #[doc(hidden)]
-    pub fn skips(&self, op: u64) -> bool {
-        self.skips_op(op)
-    }
-
-    #[doc(hidden)]
-    pub fn urges(&self) -> RetryOverrides {
-        self.read_retry_overrides()
-    }
+    renamed!(fn skips(&self, op: u64) -> bool = skips_op);
+    renamed!(fn urges(&self) -> RetryOverrides = read_retry_overrides);
 
     #[doc(hidden)]
     pub fn event(&self, names: &'static [&'static str]) -> impl Future<Output = ()> + Send + use<> {
         self.wait_for_event(names)
     }
 
-    #[doc(hidden)]
-    pub fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) {
-        self.record_invocation(op, kind, key, value)
-    }
-
-    #[doc(hidden)]
-    pub fn expects(&self, op: u64, version: u64) {
-        self.record_expected_version(op, version)
-    }
-
-    #[doc(hidden)]
-    pub fn returned(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) {
-        self.record_return(op, outcome, version, value)
-    }
-
-    #[doc(hidden)]
-    pub fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) {
-        self.record_read(op, key, found)
-    }
-
-    #[doc(hidden)]
-    pub fn read_back(&self, key: &str, found: Option<(u64, u64)>) {
-        self.record_read_back(key, found)
-    }
-
-    #[doc(hidden)]
-    pub fn read_back_failed(&self, key: &str) {
-        self.record_failed_read_back(key)
-    }
+    renamed!(
+        fn invoked(&self, op: u64, kind: &'static str, key: &str, value: u64) = record_invocation
+    );
+    renamed!(fn expects(&self, op: u64, version: u64) = record_expected_version);
+    renamed!(
+        fn returned(&self, op: u64, outcome: OpOutcome, version: u64, value: u64) = record_return
+    );
+    renamed!(fn read(&self, op: u64, key: &str, found: Option<(u64, u64)>) = record_read);
+    renamed!(fn read_back(&self, key: &str, found: Option<(u64, u64)>) = record_read_back);
+    renamed!(fn read_back_failed(&self, key: &str) = record_failed_read_back);
 }

@@ -343,60 +343,22 @@ impl Files {
 }
 
 impl Files {
-    #[doc(hidden)]
-    pub fn dirty(&self, file: FileNo) -> u64 {
-        self.dirty_bytes(file)
-    }
-
-    #[doc(hidden)]
-    pub fn bytes(&self) -> u64 {
-        self.memory_bytes()
-    }
-
-    #[doc(hidden)]
-    pub fn crash(&mut self) {
-        self.process_crash()
-    }
-
-    #[doc(hidden)]
-    pub fn take_toll(&mut self) -> DamageReport {
-        self.take_damage_report()
-    }
-
-    #[doc(hidden)]
-    pub fn sync_lies(&mut self, mark: SyncMark, at: Time) {
-        self.ack_lying_fsync(mark, at)
-    }
-
-    #[doc(hidden)]
-    pub fn settle(&mut self, now: Time) {
-        self.persist_due_lying_fsyncs(now)
-    }
-
-    #[doc(hidden)]
-    pub fn settle_dir(&mut self) {
-        self.complete_lying_dir_fsyncs()
-    }
-
-    #[doc(hidden)]
-    pub fn believed_names(&self) -> u64 {
-        self.falsely_acked_dir_ops()
-    }
-
-    #[doc(hidden)]
-    pub fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) {
-        self.fail_sync(mark, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) {
-        self.lose_last_writes(file, count, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64 {
-        self.overwrite_on_device(file, at, chunks, cause)
-    }
+    renamed!(fn dirty(&self, file: FileNo) -> u64 = dirty_bytes);
+    renamed!(fn bytes(&self) -> u64 = memory_bytes);
+    renamed!(fn crash(&mut self) = process_crash);
+    renamed!(fn take_toll(&mut self) -> DamageReport = take_damage_report);
+    renamed!(fn sync_lies(&mut self, mark: SyncMark, at: Time) = ack_lying_fsync);
+    renamed!(fn settle(&mut self, now: Time) = persist_due_lying_fsyncs);
+    renamed!(fn settle_dir(&mut self) = complete_lying_dir_fsyncs);
+    renamed!(fn believed_names(&self) -> u64 = falsely_acked_dir_ops);
+    renamed!(fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) = fail_sync);
+    renamed!(
+        fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) = lose_last_writes
+    );
+    renamed!(
+        fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64
+            = overwrite_on_device
+    );
 
     #[doc(hidden)]
     pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
@@ -408,28 +370,11 @@ impl Files {
         self.make_unreadable(file, (at, len), cause)
     }
 
-    #[doc(hidden)]
-    pub fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
-        self.unreadable_cause(file, at, len)
-    }
-
-    #[doc(hidden)]
-    pub fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool {
-        self.overlaps_corruption(file, at, len)
-    }
-
-    #[doc(hidden)]
-    pub fn sound_len(&self, path: &str, spare_end: bool) -> u64 {
-        self.corruptible_len(path, spare_end)
-    }
-
-    #[doc(hidden)]
-    pub fn copy(&self) -> Files {
-        self.durable_copy()
-    }
-
-    #[doc(hidden)]
-    pub fn replace(&mut self, with: Files) {
-        self.replace_all_files(with)
-    }
+    renamed!(
+        fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> = unreadable_cause
+    );
+    renamed!(fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool = overlaps_corruption);
+    renamed!(fn sound_len(&self, path: &str, spare_end: bool) -> u64 = corruptible_len);
+    renamed!(fn copy(&self) -> Files = durable_copy);
+    renamed!(fn replace(&mut self, with: Files) = replace_all_files);
 }
