@@ -3,173 +3,108 @@
 //! included, because the program itself would have to emit them.
 
 use host::internal::PRINTED_PREFIX;
-use host::{DigestInputBuffer, Event, EventWeight};
 
 use crate::names::{signal_name, syscall_name};
 
-/// An event observed in a program or its clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
-pub enum ProgramEvent {
-    /// The program printed a line.
-    Printed { text: String },
-    /// The program made an unsupported syscall. Emitted once per syscall number.
-    Unanswered { call: u64, program: String },
-    /// A client's request to a service failed. Emitted once per reason.
-    Unserved { why: String },
-    /// A command exited with a non-zero code.
-    Ended { code: i32 },
-    /// A client command printed a line that looks like an operation but is not a valid one. Emitted
-    /// once per run of the command.
-    Untold { why: String },
-    /// The program is listening for connections. `only_here` means that other hosts cannot reach
-    /// the address.
-    Listens { address: String, only_here: bool },
-    /// A client read a value that no client wrote. The built-in workloads leave this to the checks.
-    Damaged { key: String, value: String },
-    /// The host cannot continue to run the program.
-    Stuck { why: String },
-    /// A process was killed by a signal that dumps core.
-    Died { program: String, signal: u64 },
+host::events! {
+    /// An event observed in a program or its clients.
+    pub enum ProgramEvent: "program" {
+        /// The program printed a line.
+        Printed = "printed" {
+            /// The line.
+            text: String,
+        } => Detail, "{PRINTED_PREFIX}{text}";
+        /// The program made an unsupported syscall. Emitted once per syscall number.
+        Unanswered = "unanswered" {
+            /// The syscall's number.
+            call: u64,
+            /// The program's path.
+            program: String,
+        } => Story, "{program} makes the unsupported syscall `{}`", syscall_name(*call);
+        /// A client's request to a service failed. Emitted once per reason.
+        Unserved = "unserved" {
+            /// The reason.
+            why: String,
+        } => Story, "gets no service: {why}";
+        /// A command exited with a non-zero code.
+        Ended = "ended" {
+            /// The exit code.
+            code: i32,
+        } => Detail, "the command exits with {code}";
+        /// A client command printed a line that looks like an operation but is not a valid one.
+        /// Emitted once per run of the command.
+        Untold = "untold" {
+            /// What is wrong with the line.
+            why: String,
+        } => Story, "prints an unusable operation: {why}";
+        /// The program is listening for connections.
+        Listens = "listens" {
+            /// The local address and port.
+            address: String,
+            /// Whether other hosts cannot reach the address.
+            only_here: bool = untold,
+        } => Story, "listens on {address}{}",
+            if *only_here { ", which other hosts cannot reach" } else { "" };
+        /// A client read a value that no client wrote. The built-in workloads leave this to the checks.
+        Damaged = "damaged" {
+            /// The key that was read.
+            key: String,
+            /// The value that the read returned.
+            value: String,
+        } => Story, "reads {key} as {value:?}";
+        /// The host cannot continue to run the program.
+        Stuck = "stuck" {
+            /// The reason.
+            why: String,
+        } => Story, "{why}";
+        /// A process was killed by a signal that dumps core.
+        Died = "program_died" {
+            /// The program's path.
+            program: String,
+            /// The signal's number.
+            signal: u64,
+        } => Story, "{program} was killed by {}", describe_signal(*signal);
+    }
+    impl {
+        fn printed_line(&self) -> Option<&str> {
+            if let ProgramEvent::Printed { text } = self { Some(text) } else { None }
+        }
+
+        fn warns(&self) -> bool {
+            use ProgramEvent::*;
+            !matches!(self, Printed { .. } | Ended { .. } | Listens { only_here: false, .. })
+        }
+    }
 }
 
 impl ProgramEvent {
-    /// The event names that a trigger can wait for.
-    pub const WORDS: &'static [&'static str] = &[
-        "printed",
-        "unanswered",
-        "unserved",
-        "ended",
-        "untold",
-        "listens",
-        "damaged",
-        "stuck",
-        "program_died",
-    ];
-
     /// The line of output that a line of a trace reports, if it is that of [`Self::Printed`].
     pub fn printed_line_in(trace_text: &str) -> Option<&str> {
         trace_text.strip_prefix(PRINTED_PREFIX)
     }
 }
 
-impl Event for ProgramEvent {
-    fn source(&self) -> &'static str {
-        "program"
-    }
-
-    fn word(&self) -> &'static str {
-        match self {
-            ProgramEvent::Printed { .. } => "printed",
-            ProgramEvent::Unanswered { .. } => "unanswered",
-            ProgramEvent::Unserved { .. } => "unserved",
-            ProgramEvent::Ended { .. } => "ended",
-            ProgramEvent::Untold { .. } => "untold",
-            ProgramEvent::Listens { .. } => "listens",
-            ProgramEvent::Damaged { .. } => "damaged",
-            ProgramEvent::Stuck { .. } => "stuck",
-            ProgramEvent::Died { .. } => "program_died",
-        }
-    }
-
-    fn text(&self) -> String {
-        match self {
-            ProgramEvent::Printed { text } => format!("{PRINTED_PREFIX}{text}"),
-            ProgramEvent::Unanswered { call, program } => {
-                let call = syscall_name(*call);
-                format!("{program} makes the unsupported syscall `{call}`")
-            }
-            ProgramEvent::Unserved { why } => format!("gets no service: {why}"),
-            ProgramEvent::Ended { code } => format!("the command exits with {code}"),
-            ProgramEvent::Untold { why } => format!("prints an unusable operation: {why}"),
-            ProgramEvent::Listens { address, only_here: false } => format!("listens on {address}"),
-            ProgramEvent::Listens { address, only_here: true } => {
-                format!("listens on {address}, which other hosts cannot reach")
-            }
-            ProgramEvent::Damaged { key, value } => format!("reads {key} as {value:?}"),
-            ProgramEvent::Stuck { why } => why.clone(),
-            ProgramEvent::Died { program, signal } => match signal_name(*signal as i32) {
-                Some(name) => format!("{program} was killed by {name}"),
-                None => format!("{program} was killed by signal {signal}"),
-            },
-        }
-    }
-
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        match self {
-            ProgramEvent::Printed { text } => facts.text(text),
-            ProgramEvent::Unanswered { call, program } => facts.num(*call).text(program),
-            ProgramEvent::Unserved { why }
-            | ProgramEvent::Untold { why }
-            | ProgramEvent::Stuck { why } => facts.text(why),
-            ProgramEvent::Ended { code } => facts.num(*code as u64),
-            ProgramEvent::Listens { address, .. } => facts.text(address),
-            ProgramEvent::Damaged { key, value } => facts.text(key).text(value),
-            ProgramEvent::Died { program, signal } => facts.text(program).num(*signal),
-        };
-    }
-
-    fn weight(&self) -> EventWeight {
-        match self {
-            ProgramEvent::Printed { .. } | ProgramEvent::Ended { .. } => EventWeight::Detail,
-            _ => EventWeight::Story,
-        }
-    }
-
-    fn printed_line(&self) -> Option<&str> {
-        if let ProgramEvent::Printed { text } = self { Some(text) } else { None }
-    }
-
-    fn warns(&self) -> bool {
-        use ProgramEvent::*;
-        !matches!(self, Printed { .. } | Ended { .. } | Listens { only_here: false, .. })
-    }
+fn describe_signal(number: u64) -> String {
+    signal_name(number as i32).map_or_else(|| format!("signal {number}"), String::from)
 }
 
-/// An error that a sanitizer compiled into a program has found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SanitizerEvent {
-    /// A sanitizer has finished printing a report.
-    Report {
-        /// Its name, such as `AddressSanitizer`.
-        sanitizer: String,
-        /// The kind of error and its place, from the report's last line.
-        summary: String,
-    },
-}
-
-impl SanitizerEvent {
-    /// The event names that a trigger can wait for.
-    pub const WORDS: &'static [&'static str] = &["sanitizer_report"];
-}
-
-impl Event for SanitizerEvent {
-    fn source(&self) -> &'static str {
-        "program"
+host::events! {
+    /// An error that a sanitizer compiled into a program has found.
+    #[non_exhaustive]
+    pub enum SanitizerEvent: "program" {
+        /// A sanitizer has finished printing a report.
+        Report = "sanitizer_report" {
+            /// Its name, such as `AddressSanitizer`.
+            sanitizer: String,
+            /// The kind of error and its place, from the report's last line. The digest omits it,
+            /// because it names the directory in which the program was built.
+            summary: String = untold,
+        } => Story, "{sanitizer}: {summary}";
     }
-
-    fn word(&self) -> &'static str {
-        "sanitizer_report"
-    }
-
-    fn text(&self) -> String {
-        let SanitizerEvent::Report { sanitizer, summary } = self;
-        format!("{sanitizer}: {summary}")
-    }
-
-    /// The summary is omitted, because it names the directory in which the program was built.
-    fn facts(&self, facts: &mut DigestInputBuffer<'_>) {
-        let SanitizerEvent::Report { sanitizer, .. } = self;
-        facts.text(sanitizer);
-    }
-
-    fn weight(&self) -> EventWeight {
-        EventWeight::Story
-    }
-
-    fn warns(&self) -> bool {
-        true
+    impl {
+        fn warns(&self) -> bool {
+            true
+        }
     }
 }
 
