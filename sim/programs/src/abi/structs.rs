@@ -7,6 +7,7 @@
 #![allow(unsafe_code)]
 
 use bytemuck::{AnyBitPattern, NoUninit, Pod, Zeroable};
+pub use libc::{Elf64_Ehdr, Elf64_Phdr};
 pub use linux_raw_sys::general::{
     __kernel_old_timeval, epoll_event, flock, iovec, itimerspec, itimerval, pollfd, rlimit64,
     robust_list_head, rusage, stat, statfs, statx, statx_timestamp, timespec, timeval,
@@ -91,6 +92,7 @@ readable_and_writable! {
     sockaddr_in = 2 * 2 + 4 + 8, sockaddr_in6 = 2 * 2 + 2 * 4 + 16, sockaddr_nl = 2 * 2 + 2 * 4,
     cmsghdr = 8 + 2 * 4, linger = 2 * 4, ucred = 3 * 4,
     nlmsghdr = 3 * 4 + 2 * 2, ifinfomsg = 2 + 2 + 3 * 4, ifaddrmsg = 4 + 4, rtattr = 2 * 2,
+    Elf64_Ehdr = 16 + 8 * 2 + 2 * 4 + 3 * 8, Elf64_Phdr = 2 * 4 + 6 * 8,
 }
 
 /// For types of this crate, the derived `Pod` proves both guarantees.

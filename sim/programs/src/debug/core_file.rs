@@ -9,6 +9,7 @@ use std::path::Path;
 use bytemuck::{Pod, Zeroable, bytes_of, cast_slice};
 use object::elf;
 
+use crate::abi::structs::{Elf64_Ehdr, Elf64_Phdr, FromUser, ToUser};
 use crate::abi::{PAGE_BYTES, SigInfo};
 use crate::process::{Process, Thread};
 use crate::tracer::maps::Mapping;
@@ -24,38 +25,6 @@ const NT_FPREGSET: u32 = 2;
 const NT_AUXV: u32 = 6;
 const NT_SIGINFO: u32 = 0x5349_4749;
 const NT_FILE: u32 = 0x4649_4c45;
-
-/// `Elf64_Ehdr`.
-#[derive(Clone, Copy, Default, Pod, Zeroable)]
-#[repr(C)]
-struct FileHeader {
-    e_ident: [u8; 16],
-    e_type: u16,
-    e_machine: u16,
-    e_version: u32,
-    e_entry: u64,
-    e_phoff: u64,
-    e_shoff: u64,
-    e_flags: u32,
-    e_ehsize: u16,
-    e_phentsize: u16,
-    e_phnum: u16,
-    section_fields: [u16; 3],
-}
-
-/// `Elf64_Phdr`.
-#[derive(Clone, Copy, Default, Pod, Zeroable)]
-#[repr(C)]
-struct ProgramHeader {
-    p_type: u32,
-    p_flags: u32,
-    p_offset: u64,
-    p_vaddr: u64,
-    p_paddr: u64,
-    p_filesz: u64,
-    p_memsz: u64,
-    p_align: u64,
-}
 
 /// `struct elf_prstatus`.
 #[derive(Clone, Copy, Default, Pod, Zeroable)]
@@ -77,13 +46,13 @@ pub fn write(path: &Path, crashed: &Thread, info: &SigInfo) -> io::Result<()> {
     let mappings = mappings_with_dumped_bytes(process)?;
     let notes = notes(crashed, info, &mappings)?;
     let notes_offset =
-        (size_of::<FileHeader>() + (1 + mappings.len()) * size_of::<ProgramHeader>()) as u64;
-    let mut headers = vec![ProgramHeader {
+        (size_of::<Elf64_Ehdr>() + (1 + mappings.len()) * size_of::<Elf64_Phdr>()) as u64;
+    let mut headers = vec![Elf64_Phdr {
         p_type: libc::PT_NOTE,
         p_offset: notes_offset,
         p_filesz: notes.len() as u64,
         p_align: 4,
-        ..ProgramHeader::default()
+        ..Elf64_Phdr::all_zero()
     }];
     let mut end = (notes_offset + notes.len() as u64).next_multiple_of(PAGE_BYTES);
 
@@ -91,7 +60,7 @@ pub fn write(path: &Path, crashed: &Thread, info: &SigInfo) -> io::Result<()> {
     let file = File::create(path)?;
     for (mapping, dumped_bytes) in &mappings {
         let flags = [('r', libc::PF_R), ('w', libc::PF_W), ('x', libc::PF_X)];
-        headers.push(ProgramHeader {
+        headers.push(Elf64_Phdr {
             p_type: libc::PT_LOAD,
             p_flags: flags
                 .iter()
@@ -108,20 +77,21 @@ pub fn write(path: &Path, crashed: &Thread, info: &SigInfo) -> io::Result<()> {
         copy_sparsely(process.memory(), mapping.range.start, *dumped_bytes, &file, end)?;
         end += dumped_bytes;
     }
-    let mut header = FileHeader {
+    let mut header = Elf64_Ehdr {
         e_type: libc::ET_CORE,
         e_machine: libc::EM_X86_64,
         e_version: libc::EV_CURRENT,
-        e_phoff: size_of::<FileHeader>() as u64,
-        e_ehsize: size_of::<FileHeader>() as u16,
-        e_phentsize: size_of::<ProgramHeader>() as u16,
+        e_phoff: size_of::<Elf64_Ehdr>() as u64,
+        e_ehsize: size_of::<Elf64_Ehdr>() as u16,
+        e_phentsize: size_of::<Elf64_Phdr>() as u16,
         e_phnum: u16::try_from(headers.len()).map_err(io::Error::other)?,
-        ..FileHeader::default()
+        ..Elf64_Ehdr::all_zero()
     };
     let identification =
         [&elf::ELFMAG[..], &[libc::ELFCLASS64, libc::ELFDATA2LSB, libc::EV_CURRENT as u8]].concat();
     header.e_ident[..identification.len()].copy_from_slice(&identification);
-    file.write_all_at(&[bytes_of(&header), cast_slice(&headers), &notes].concat(), 0)?;
+    let table: Vec<u8> = headers.into_iter().flat_map(ToUser::to_bytes).collect();
+    file.write_all_at(&[header.to_bytes(), table, notes].concat(), 0)?;
     file.set_len(end)
 }
 
