@@ -13,6 +13,7 @@ use crate::abi::{Errno, Events, Fd, SysResult};
 use crate::process::{Process, Thread};
 use crate::sched::{Subscriber, WaitQueue};
 
+#[derive(Default)]
 struct Interest {
     file: Weak<OpenFile>,
     /// The events to report. None after a one-shot event.
@@ -106,12 +107,7 @@ impl Epoll {
             return Err(Errno::ELOOP);
         }
         let key = self.next_key.replace(self.next_key.get() + 1);
-        let interest = Interest {
-            file: Rc::downgrade(file),
-            events: Events::empty(),
-            data: 0,
-            is_on_ready_list: false,
-        };
+        let interest = Interest { file: Rc::downgrade(file), ..Interest::default() };
         self.interests.borrow_mut().insert(key, interest);
         self.keys_by_fd.borrow_mut().entry(fd).or_default().push(key);
         for queue in file.wait_queues(poller) {

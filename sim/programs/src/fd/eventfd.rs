@@ -8,6 +8,7 @@ use crate::sched::WaitQueue;
 
 const COUNT_MAX: u64 = u64::MAX - 1;
 
+#[derive(Default)]
 pub struct EventFd {
     pub waiters: Rc<WaitQueue>,
     count: Cell<u64>,
@@ -19,13 +20,7 @@ pub struct EventFd {
 
 impl EventFd {
     pub fn new(count: u64, is_semaphore: bool) -> EventFd {
-        let has_blocked_writer = Cell::new(false);
-        EventFd {
-            waiters: Rc::default(),
-            count: Cell::new(count),
-            is_semaphore,
-            has_blocked_writer,
-        }
+        EventFd { count: Cell::new(count), is_semaphore, ..EventFd::default() }
     }
 
     pub fn read(&self) -> SysResult<u64> {

@@ -32,6 +32,7 @@ pub(super) enum Transport {
     Remote(TcpConnection),
 }
 
+#[derive(Default)]
 pub(super) struct Stream {
     /// The socket's queue.
     pub waiters: Rc<WaitQueue>,
@@ -70,24 +71,12 @@ impl Stream {
         let options = socket.options.borrow();
         Rc::new(Stream {
             waiters: socket.waiters.clone(),
-            drained: Rc::default(),
-            transport: OnceCell::new(),
             is_tcp: !socket.is_unix(),
             keeps_boundaries: socket.kind == SocketType::SOCK_SEQPACKET,
             send_buffer_bytes: Cell::new(options.send_buffer_bytes()),
             receive_buffer_bytes: Cell::new(options.receive_buffer_bytes()),
             low_water_bytes: Cell::new(1),
-            unsent_bytes_max: Cell::new(0),
-            coalescing: Cell::new(None),
-            received: RefCell::default(),
-            unread_bytes: Cell::new(0),
-            has_blocked_writer: Cell::new(false),
-            peer_finished: Cell::new(false),
-            read_shut_down: Cell::new(false),
-            write_shut_down: Cell::new(false),
-            finished_first: Cell::new(false),
-            is_broken: Cell::new(false),
-            error: Cell::new(None),
+            ..Stream::default()
         })
     }
 

@@ -22,7 +22,7 @@ use crate::tracer::{CodeScan, HostPid, Memory};
 use crate::vfs::guards::Guards;
 
 /// An address space. A child of `vfork` shares its parent's until it calls `execve`.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct AddressSpace {
     /// Unique among the live address spaces of a host.
     pub id: u64,
@@ -53,25 +53,8 @@ pub struct AddressSpace {
 
 impl AddressSpace {
     pub fn new(id: u64, pages: SimulatorPages) -> AddressSpace {
-        AddressSpace {
-            id,
-            pages,
-            patches: RefCell::default(),
-            loop_breakpoints: RefCell::default(),
-            call_sites: RefCell::default(),
-            rdtsc_sites: RefCell::default(),
-            has_mapped_shadow: Cell::new(false),
-            shared_ranges: RefCell::default(),
-            shared_mappings: RefCell::new(Some(Rc::default())),
-            mapped_files: RefCell::default(),
-            file_names: RefCell::default(),
-            guards: RefCell::default(),
-            write_tracker: RefCell::default(),
-            sanitizer_code: RefCell::default(),
-            generates_code: Cell::new(false),
-            has_go_runtime: Cell::new(false),
-            has_dotnet_runtime: Cell::new(false),
-        }
+        let shared_mappings = RefCell::new(Some(Rc::default()));
+        AddressSpace { id, pages, shared_mappings, ..AddressSpace::default() }
     }
 
     /// The shared mappings of `process`, which has this address space. Their permissions may be stale.

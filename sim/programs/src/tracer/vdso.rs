@@ -44,7 +44,7 @@ const REPLACEMENTS: [(&str, Replacement); 6] = [
 /// The simulator's memory in a process: a page of code, the shared pages, and scratch space for
 /// the arguments of injected syscalls. The kernel chooses the address, so that it does not collide
 /// with a sanitizer's shadow memory.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct SimulatorPages(u64);
 
 impl SimulatorPages {
