@@ -72,15 +72,13 @@ impl Epoll {
         let mut interests = self.interests.borrow_mut();
         let mut keys_by_fd = self.keys_by_fd.borrow_mut();
         let keys = keys_by_fd.get_mut(&fd)?;
-        for closed in keys
-            .iter()
-            .filter(|key| interests[key].file.strong_count() == 0)
-            .copied()
-            .collect::<Vec<_>>()
-        {
-            interests.remove(&closed);
-        }
-        keys.retain(|key| interests.contains_key(key));
+        keys.retain(|key| {
+            let is_open = interests[key].file.strong_count() > 0;
+            if !is_open {
+                interests.remove(key);
+            }
+            is_open
+        });
         keys.iter().copied().find(|key| interests[key].file.as_ptr() == Rc::as_ptr(file))
     }
 
