@@ -99,11 +99,11 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
             signal::force(ctx, info);
             machine.scheduler.make_runnable(thread, Resume::Continue(Signal::NONE));
         }
-        TurnEnd::Polling => deschedule_polling(ctx),
+        TurnEnd::Polling => deschedule(ctx, Context::back_off),
         TurnEnd::Spinning { spin, is_same_loop } => deschedule_spinning(ctx, spin, is_same_loop),
         TurnEnd::Preempted => long_pause(ctx),
         TurnEnd::PreemptedFor(duration) => pause(ctx, duration),
-        TurnEnd::Held => deschedule_held(ctx),
+        TurnEnd::Held => deschedule(ctx, holds::wait),
         TurnEnd::Killed(signal) => exit::on_killed_by_real_kernel(ctx, signal),
         TurnEnd::Exited(code) => {
             exit::exit_process(machine, ctx.process(), WaitStatus::Exited(code))
@@ -226,23 +226,14 @@ fn hide_trap(ctx: &Context, signal: Signal) -> io::Result<()> {
     forced_signal::undo(ctx, signal, |mask| mask.contains(Signal::SIGILL))
 }
 
-/// Lets time pass for a thread that keeps executing emulated instructions.
-fn deschedule_polling(ctx: &Context) {
+/// Blocks a thread that is not in a syscall until `wait` completes.
+fn deschedule(ctx: &Context, wait: impl AsyncFnOnce(&Context) + 'static) {
     let waiting = ctx.clone();
-    let wait = async move {
-        waiting.back_off().await;
+    let resume = async move {
+        wait(&waiting).await;
         Resume::Continue(Signal::NONE)
     };
-    ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
-}
-
-fn deschedule_held(ctx: &Context) {
-    let waiting = ctx.clone();
-    let wait = async move {
-        holds::wait(&waiting).await;
-        Resume::Continue(Signal::NONE)
-    };
-    ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
+    ctx.machine.scheduler.block(&ctx.thread, Box::pin(resume));
 }
 
 fn deschedule_spinning(ctx: &Context, spin: SpinLoop, is_same_loop: bool) {
@@ -284,18 +275,15 @@ fn long_pause(ctx: &Context) {
 /// Blocks a busy thread for `duration`, or until it is woken. The time counts as CPU time.
 fn pause(ctx: &Context, duration: Duration) {
     ctx.thread.spin_pause.set(duration);
-    let waiting = ctx.clone();
-    let wait = async move {
-        let clocks = &waiting.machine.clocks;
+    deschedule(ctx, async move |ctx: &Context| {
+        let clocks = &ctx.machine.clocks;
         let start = clocks.now();
         // A signal ends the pause, and the thread receives it when it continues.
-        let wakeup = waiting.wait([], Some(clocks.after(duration))).await;
-        waiting.thread.was_pause_cut_short.set(wakeup == Ok(Wakeup::Notified));
-        waiting.machine.watchdog.spinning.borrow_mut().remove(&waiting.thread.tid);
-        waiting.add_cpu_time(clocks.now().since(start));
-        Resume::Continue(Signal::NONE)
-    };
-    ctx.machine.scheduler.block(&ctx.thread, Box::pin(wait));
+        let wakeup = ctx.wait([], Some(clocks.after(duration))).await;
+        ctx.thread.was_pause_cut_short.set(wakeup == Ok(Wakeup::Notified));
+        ctx.machine.watchdog.spinning.borrow_mut().remove(&ctx.thread.tid);
+        ctx.add_cpu_time(clocks.now().since(start));
+    });
 }
 
 /// Wakes the spinning threads whose loops may now end.
