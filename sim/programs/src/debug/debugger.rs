@@ -51,13 +51,11 @@ impl Debugger {
 
     /// Stops if the requested time has come. No thread has run since that time, so the processes are
     /// as they were then.
-    fn stop_if_due(&self, machine: &Machine, now_ns: Option<u64>) {
+    fn stop_if_due(&self, machine: &Machine) {
         let Some(request) = self.pending_request(machine) else { return };
-        let (at_ns, reason) = match (request.stop, now_ns) {
-            (GdbStop::At(at_ns), Some(now_ns)) if at_ns <= now_ns => (Some(now_ns), "is stopped"),
-            (GdbStop::At(_) | GdbStop::AtCrashOrEnd, None) => {
-                (None, "is stopped at the end of the run")
-            }
+        let reason = match (request.stop, machine.host.virtual_time_ns()) {
+            (GdbStop::At(at_ns), Some(now_ns)) if at_ns <= now_ns => "is stopped",
+            (GdbStop::At(_) | GdbStop::AtCrashOrEnd, None) => "is stopped at the end of the run",
             _ => return,
         };
         let candidates =
@@ -66,13 +64,7 @@ impl Debugger {
             return;
         };
         let tid = process.threads()[0].tid;
-        self.attach(
-            machine,
-            request,
-            &process,
-            (at_ns, reason),
-            StopReason::Signal(tid, Signal::SIGTRAP),
-        );
+        self.attach(machine, request, &process, reason, StopReason::Signal(tid, Signal::SIGTRAP));
     }
 
     fn attach(
@@ -80,7 +72,7 @@ impl Debugger {
         machine: &Machine,
         request: &GdbOptions,
         process: &Rc<Process>,
-        (at_ns, reason): (Option<u64>, &str),
+        reason: &str,
         stop: StopReason,
     ) {
         request.has_stopped.store(true, Ordering::Relaxed);
@@ -96,7 +88,7 @@ impl Debugger {
             .collect();
         let others = machine.live_processes().into_iter().filter(|other| other.pid != process.pid);
         (request.announce)(&GdbTarget {
-            at_ns,
+            at_ns: machine.host.virtual_time_ns(),
             reason: reason.to_string(),
             pid: process.pid,
             library_directories: directories.into_iter().collect(),
@@ -122,7 +114,7 @@ impl Debugger {
         if self.options.is_none() {
             return;
         }
-        self.stop_if_due(machine, machine.host.virtual_time_ns());
+        self.stop_if_due(machine);
         let session = self.session.take().and_then(Session::handle_interrupt);
         self.session.replace(session);
     }
@@ -134,7 +126,7 @@ impl Debugger {
         match tid {
             Some(tid) if now_ns.is_none() => self.report(StopReason::Signal(tid, Signal::SIGSTOP)),
             Some(_) => {}
-            None => self.stop_if_due(machine, now_ns),
+            None => self.stop_if_due(machine),
         }
     }
 
@@ -156,13 +148,7 @@ impl Debugger {
             !matches!(request.stop, GdbStop::At(_)) && is_requested(request, ctx.process())
         });
         if let Some(request) = request {
-            self.attach(
-                &ctx.machine,
-                request,
-                ctx.process(),
-                (ctx.machine.host.virtual_time_ns(), reason),
-                stop,
-            );
+            self.attach(&ctx.machine, request, ctx.process(), reason, stop);
         }
     }
 
