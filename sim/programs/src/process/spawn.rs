@@ -96,18 +96,15 @@ fn find_executable(ctx: &Context, program: &Program) -> io::Result<PathBuf> {
         })
 }
 
-/// The arguments of `clone`.
-pub struct CloneArgs {
-    pub flags: CloneFlags,
-    pub stack: u64,
-    pub parent_tid: Ptr<Pid>,
-    pub child_tid: Ptr<Pid>,
-    pub tls: u64,
-}
-
 /// Creates a thread or a process, and returns its id.
-pub async fn clone(ctx: &Context, args: CloneArgs) -> SysResult<Pid> {
-    let CloneArgs { flags, stack, parent_tid, child_tid, tls } = args;
+pub async fn clone(
+    ctx: &Context,
+    flags: CloneFlags,
+    stack: u64,
+    parent_tid: Ptr<Pid>,
+    child_tid: Ptr<Pid>,
+    tls: u64,
+) -> SysResult<Pid> {
     let namespaces = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUSER
         | CloneFlags::CLONE_NEWPID

@@ -10,8 +10,7 @@ use crate::abi::{
     AtFlags, CloneFlags, Errno, Fd, IdType, Pid, Ptr, SigInfo, SysResult, WaitOptions, WaitStatus,
 };
 use crate::context::Context;
-use crate::process::spawn::{self, CloneArgs};
-use crate::process::{Process, exec, exit};
+use crate::process::{Process, exec, exit, spawn};
 
 /// The low byte of the flags of `fork`.
 const SEND_SIGCHLD: CloneFlags = CloneFlags::from_bits_retain(libc::SIGCHLD as u32);
@@ -24,17 +23,7 @@ pub async fn clone(
     child_tid: Out<Pid>,
     tls: Address,
 ) -> SysResult<Pid> {
-    spawn::clone(
-        ctx,
-        CloneArgs {
-            flags,
-            stack: stack.0,
-            parent_tid: parent_tid.0,
-            child_tid: child_tid.0,
-            tls: tls.0,
-        },
-    )
-    .await
+    spawn::clone(ctx, flags, stack.0, parent_tid.0, child_tid.0, tls.0).await
 }
 
 async fn clone_process(ctx: &Context, flags: CloneFlags) -> SysResult<Pid> {
