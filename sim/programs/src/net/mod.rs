@@ -38,11 +38,10 @@ pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
 use crate::Program;
-use crate::sched::Tasks;
+use crate::sched::{TaskGuard, Tasks};
 use contacts::ServerContacts;
 use listen::PortListeners;
 use ports::Ports;
-use udp::UdpReceiver;
 
 /// The class by which faults can select the traffic of programs.
 const IO_CLASS: IoClass = IoClass("program");
@@ -54,7 +53,8 @@ pub struct Network {
     tasks: Rc<Tasks>,
     pub ports: Ports,
     tcp_listeners: RefCell<BTreeMap<u16, PortListeners>>,
-    udp_receivers: RefCell<BTreeMap<u16, UdpReceiver>>,
+    /// The task that accepts links to each UDP port.
+    udp_receivers: RefCell<BTreeMap<u16, TaskGuard>>,
     /// Whether the peers are Wavetank's own nodes, which exchange length-prefixed messages.
     is_framed: bool,
     /// Set for a client's command.

@@ -236,7 +236,7 @@ impl Stream {
         self.drained.notify();
         self.local_peer().inspect(|peer| peer.on_send_room());
         if let Some(tcp) = self.remote().filter(|_| self.unread_bytes.get() == 0) {
-            tcp.on_all_read();
+            tcp.socket.set(TcpSetting::AllRead);
         }
     }
 
@@ -358,7 +358,7 @@ impl Stream {
         }
         if resets && self.is_tcp {
             self.is_broken.set(true);
-            self.remote().inspect(|tcp| tcp.abort());
+            self.remote().inspect(|tcp| tcp.socket.abort());
             peer.inspect(|peer| peer.on_failure(Errno::ECONNRESET));
             return;
         }

@@ -15,7 +15,7 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
-use host::tcp::{TcpSetting, TcpSocket};
+use host::tcp::TcpSocket;
 use host::{Conn, Receiver, Sender};
 
 use super::contacts::Contact;
@@ -111,14 +111,6 @@ impl TcpConnection {
     /// Sends a FIN after the queued data.
     pub fn finish(&self) {
         drop(self.sender.take());
-    }
-
-    pub fn abort(&self) {
-        self.socket.abort();
-    }
-
-    pub fn on_all_read(&self) {
-        self.socket.set(TcpSetting::AllRead);
     }
 }
 

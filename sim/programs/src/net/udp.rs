@@ -19,7 +19,6 @@ use super::{IO_CLASS, Network, Socket, dns};
 use crate::abi::structs::FromUser;
 use crate::abi::{Errno, OptionLevel, SocketType, SysResult};
 use crate::context::Context;
-use crate::sched::TaskGuard;
 
 /// The headers of IPv4 and UDP.
 const HEADER_BYTES: usize = 28;
@@ -115,11 +114,6 @@ impl Socket {
     }
 }
 
-/// Accepts links to one port until it is dropped.
-pub(super) struct UdpReceiver {
-    _task: TaskGuard,
-}
-
 /// Receiving.
 impl Socket {
     /// Lets a UDP socket that has a port receive datagrams from other hosts.
@@ -140,7 +134,7 @@ impl Socket {
                 links.push(network.tasks.spawn(receive_from_link(network.clone(), port, conn)));
             }
         });
-        self.network.udp_receivers.borrow_mut().insert(port, UdpReceiver { _task: task });
+        self.network.udp_receivers.borrow_mut().insert(port, task);
         Ok(())
     }
 }

@@ -184,7 +184,7 @@ pub fn ftruncate(ctx: &Context, fd: Fd, length: i64) -> SysResult {
     let file = ctx.file(fd)?;
     match &file.kind {
         FileKind::Regular(regular) if file.flags.get().is_writable() => {
-            regular.truncate(ctx, length)
+            vfs::truncate(ctx, &regular.handle, length)
         }
         _ => Err(Errno::EINVAL),
     }

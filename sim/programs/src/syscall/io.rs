@@ -60,15 +60,6 @@ async fn write_from(
     fd: Fd,
     buffers: Buffers,
     offset: Option<u64>,
-) -> SysResult<usize> {
-    write_with_flags(ctx, fd, buffers, offset, OpenFlags::empty()).await
-}
-
-async fn write_with_flags(
-    ctx: &Context,
-    fd: Fd,
-    buffers: Buffers,
-    offset: Option<u64>,
     flags: OpenFlags,
 ) -> SysResult<usize> {
     let file = file_for(ctx, fd, &buffers)?;
@@ -143,7 +134,7 @@ pub async fn preadv2(
 }
 
 pub async fn write(ctx: &Context, fd: Fd, buf: InBuffer, count: usize) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, None).await
+    write_from(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, None, OpenFlags::empty()).await
 }
 
 pub async fn pwrite64(
@@ -153,11 +144,12 @@ pub async fn pwrite64(
     count: usize,
     offset: i64,
 ) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().checked_buffer(buf.0, count)?, position(offset)?).await
+    let buffer = ctx.memory().checked_buffer(buf.0, count)?;
+    write_from(ctx, fd, buffer, position(offset)?, OpenFlags::empty()).await
 }
 
 pub async fn writev(ctx: &Context, fd: Fd, iov: InVector, iovcnt: usize) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().buffers(iov.0, iovcnt)?, None).await
+    write_from(ctx, fd, ctx.memory().buffers(iov.0, iovcnt)?, None, OpenFlags::empty()).await
 }
 
 pub async fn pwritev(
@@ -167,7 +159,8 @@ pub async fn pwritev(
     iovcnt: usize,
     offset: i64,
 ) -> SysResult<usize> {
-    write_from(ctx, fd, ctx.memory().buffers(iov.0, iovcnt)?, position(offset)?).await
+    let buffers = ctx.memory().buffers(iov.0, iovcnt)?;
+    write_from(ctx, fd, buffers, position(offset)?, OpenFlags::empty()).await
 }
 
 pub async fn pwritev2(
@@ -180,5 +173,5 @@ pub async fn pwritev2(
     flags: ReadWriteFlags,
 ) -> SysResult<usize> {
     let buffers = ctx.memory().buffers(iov.0, iovcnt)?;
-    write_with_flags(ctx, fd, buffers, optional_position(offset)?, status_flags(ctx, flags)?).await
+    write_from(ctx, fd, buffers, optional_position(offset)?, status_flags(ctx, flags)?).await
 }

@@ -6,7 +6,7 @@ use filesystem::{Dentry, FileType};
 
 use super::path::{self, Entry, LastLink, Place};
 use super::real::inode_number;
-use super::{Device, Directory, Handle, Location, ReadOnlyFile, RegularFile, namespace};
+use super::{Device, Directory, Handle, Location, ReadOnlyFile, RegularFile, namespace, truncate};
 use crate::abi::{AccessMode, Errno, Fd, Mode, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
@@ -129,7 +129,7 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
         FileType::Regular => {
             let file = RegularFile::open(handle, place.path, flags);
             if flags.contains(OpenFlags::O_TRUNC) {
-                file.truncate(ctx, 0)?;
+                truncate(ctx, &file.handle, 0)?;
             }
             Ok(FileKind::Regular(file))
         }

@@ -140,10 +140,6 @@ impl RegularFile {
         self.errors.check_file()
     }
 
-    pub fn truncate(&self, ctx: &Context, size: u64) -> SysResult {
-        truncate(ctx, &self.handle, size)
-    }
-
     /// `fallocate`. The caller has checked `mode`.
     pub fn allocate(&self, ctx: &Context, mode: FallocateMode, range: Range<u64>) -> SysResult {
         let number = self.node().number;
