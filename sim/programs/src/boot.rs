@@ -155,24 +155,12 @@ impl Boot {
         let tasks = Rc::<Tasks>::default();
         let clocks = Clocks::new(&host, tasks.clone(), boot_time, installation.tick);
         let vfs = Vfs::mount(&host, launch, &tmpfs, &installation)?;
-        let network = Network::new(
-            host.clone(),
-            tasks.clone(),
-            ports,
-            &launch.program,
-            launch.contacts.clone(),
-        );
-        let program = launch.with_simulated_paths(launch.program.clone());
-        let mut machine = Machine::new(host, program, clocks, tasks, vfs, network, power_cycle)?;
-        machine.ignored_assertions = launch.ignored_assertions.clone();
-        if let Some(hostname) = &launch.hostname {
-            machine.hostname.clone_from(hostname);
-        }
-        machine.has_read_identity = launch.has_read_identity.clone();
+        let network = Network::new(host.clone(), tasks.clone(), ports, launch);
+        let machine =
+            Rc::new(Machine::new(host, launch, clocks, tasks, vfs, network, power_cycle)?);
         real_limits::prepare_simulator()
             .iter()
             .for_each(|name| machine.quota.note_real_limit(name));
-        let machine = Rc::new(machine);
         test_commands::on_boot(&machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
         Ok(Boot { machine, tmpfs, shutdown: launch.shutdown })

@@ -12,6 +12,7 @@ use host::{Host, LinePattern, Mono, Rng};
 use crate::Program;
 use crate::abi::{Pid, Signal};
 use crate::debug::Debugger;
+use crate::launch::Launch;
 use crate::net::Network;
 use crate::process::Process;
 use crate::quota::Quota;
@@ -68,13 +69,14 @@ pub struct Machine {
 impl Machine {
     pub fn new(
         host: Host,
-        program: Program,
+        launch: &Launch,
         clocks: Rc<Clocks>,
         tasks: Rc<Tasks>,
         vfs: Vfs,
         network: Rc<Network>,
         power_cycle: PowerCycle,
     ) -> io::Result<Machine> {
+        let program = launch.with_simulated_paths(launch.program.clone());
         let installation = Installation::of(&host);
         Ok(Machine {
             shared_pages: SharedPages::new(host.rng("clock reads", program.run))?,
@@ -83,7 +85,7 @@ impl Machine {
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),
             quota: Quota::new(&host),
             debugger: Debugger::new(&host),
-            ignored_assertions: LinePattern::default(),
+            ignored_assertions: launch.ignored_assertions.clone(),
             futexes: Futexes::default(),
             turns: Cell::new(0),
             has_changed_disk: Cell::new(false),
@@ -97,8 +99,8 @@ impl Machine {
                     .unwrap_or(power_cycle.next_pid),
             ),
             spawn_count: Cell::new(0),
-            has_read_identity: Arc::default(),
-            hostname: host.name().into(),
+            has_read_identity: launch.has_read_identity.clone(),
+            hostname: launch.hostname.clone().unwrap_or_else(|| host.name().into()),
             last_crash: Cell::new(None),
             is_stopping: Cell::new(false),
             host,

@@ -37,7 +37,7 @@ pub use listen::BACKLOG_MAX;
 pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
-use crate::Program;
+use crate::launch::Launch;
 use crate::sched::{TaskGuard, Tasks};
 use contacts::ServerContacts;
 use listen::PortListeners;
@@ -72,13 +72,7 @@ impl Network {
         self.tcp_listeners.borrow().contains_key(&port)
     }
 
-    pub fn new(
-        host: Host,
-        tasks: Rc<Tasks>,
-        history: PortHistory,
-        program: &Program,
-        contacts: Option<ServerContacts>,
-    ) -> Rc<Network> {
+    pub fn new(host: Host, tasks: Rc<Tasks>, history: PortHistory, launch: &Launch) -> Rc<Network> {
         Rc::new(Network {
             ip: hosts::ip_of_host(&host, host.name()),
             ports: Ports::new(host.clock(), history),
@@ -86,11 +80,11 @@ impl Network {
             udp_receivers: RefCell::default(),
             next_socket_id: Cell::new(0),
             reuse_port_rng: RefCell::new(host.rng("reuse port", 0)),
-            dns_order_rng: RefCell::new(host.rng("dns order", program.run)),
+            dns_order_rng: RefCell::new(host.rng("dns order", launch.program.run)),
             host,
             tasks,
-            is_framed: program.framed,
-            contacts,
+            is_framed: launch.program.framed,
+            contacts: launch.contacts.clone(),
         })
     }
 
