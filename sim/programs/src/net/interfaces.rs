@@ -193,8 +193,10 @@ pub(super) fn respond_to_netlink(ctx: &Context, bytes: &[u8]) -> SysResult<Vec<V
     Ok(vec![[entries.concat(), message(libc::NLMSG_DONE as u16, vec![0; 4])].concat()])
 }
 
-/// Handles an `ioctl` on a socket. Fails with `ENOTTY` for any other request than these.
-pub fn ioctl(network: &Network, memory: Memory, request: IoctlRequest, argument: u64) -> SysResult {
+/// Handles an `ioctl` on a socket. Refuses any other request than these with `ENOTTY`.
+pub fn ioctl(ctx: &Context, request: IoctlRequest, argument: u64) -> SysResult {
+    let network = &ctx.machine.network;
+    let memory = ctx.memory();
     let value_of: fn(&Interface) -> Vec<u8> = match request {
         IoctlRequest::SIOCGIFCONF => return list_addresses(network, memory, Ptr::new(argument)),
         IoctlRequest::SIOCGIFINDEX | IoctlRequest::SIOCGIFNAME => {
@@ -207,7 +209,7 @@ pub fn ioctl(network: &Network, memory: Memory, request: IoctlRequest, argument:
         IoctlRequest::SIOCGIFHWADDR => |interface| {
             [&interface.hardware_type.to_bytes()[..], &interface.hardware_address].concat()
         },
-        _ => return Err(Errno::ENOTTY),
+        _ => return Err(ctx.refuse(format_args!("ioctl({request})"), Errno::ENOTTY)),
     };
     let pointer = Ptr::<IfReq>::new(argument);
     let query = memory.read(pointer)?;

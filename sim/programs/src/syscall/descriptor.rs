@@ -170,19 +170,8 @@ pub fn ioctl(ctx: &Context, fd: Fd, op: IoctlRequest, argp: Address) -> SysResul
             | IoctlRequest::TIOCGPGRP,
             _,
         ) => Err(Errno::ENOTTY),
-        (_, kind) => {
-            let result = match kind {
-                FileKind::Socket(_) => {
-                    interfaces::ioctl(&ctx.machine.network, ctx.memory(), op, argp.0)
-                }
-                _ => Err(Errno::ENOTTY),
-            };
-            if result == Err(Errno::ENOTTY) {
-                Err(ctx.refuse(format_args!("ioctl({op})"), Errno::ENOTTY))
-            } else {
-                result
-            }
-        }
+        (_, FileKind::Socket(_)) => interfaces::ioctl(ctx, op, argp.0),
+        _ => Err(ctx.refuse(format_args!("ioctl({op})"), Errno::ENOTTY)),
     }
 }
 
