@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use filesystem::RangeSet;
-use host::{Host, NoteKind};
+use host::NoteKind;
 
+use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::tracer::call_sites::CallSites;
 use crate::tracer::instructions::{INT3, Patches};
@@ -122,8 +123,7 @@ impl AddressSpace {
     /// Prepares a private, executable mapping that starts at `offset` in a scanned file.
     pub fn on_code_mapped(
         &self,
-        host: &Host,
-        memory: Memory,
+        ctx: &Context,
         scan: &CodeScan,
         mapping: Range<u64>,
         offset: u64,
@@ -140,10 +140,10 @@ impl AddressSpace {
         if scan.has_leak_sanitizer {
             let text =
                 "LeakSanitizer cannot run under ptrace and is turned off, so leaks are not found";
-            host.note(NoteKind::Unchecked, text);
+            ctx.machine.host.note(NoteKind::Unchecked, text);
         }
         self.loop_breakpoints.borrow_mut().forget(&mapping);
         self.rdtsc_sites.borrow_mut().forget(&mapping);
-        self.patches.borrow_mut().apply(memory, scan, mapping, offset)
+        self.patches.borrow_mut().apply(ctx.memory(), scan, mapping, offset)
     }
 }

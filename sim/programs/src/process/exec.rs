@@ -215,7 +215,7 @@ fn prepare_new_program(
             Some(it) if code.name.contains(maps::INTERPRETER_COPY) => scan_file(&it.real_path),
             _ => continue,
         };
-        space.on_code_mapped(&ctx.machine.host, memory, &scan, code.range, code.offset)?;
+        space.on_code_mapped(ctx, &scan, code.range, code.offset)?;
     }
     interpreter.inspect(|it| space.name_file(&it.real_path, &it.path.to_string_lossy()));
     process.address_space.replace(Rc::new(space));

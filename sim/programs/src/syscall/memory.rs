@@ -89,13 +89,7 @@ pub async fn mmap(
     match scan.filter(|scan| scan.is_elf) {
         Some(scan) => {
             let range = address..address + length;
-            ctx.process().address_space().on_code_mapped(
-                &ctx.machine.host,
-                ctx.memory(),
-                &scan,
-                range,
-                offset,
-            )?
+            ctx.process().address_space().on_code_mapped(ctx, &scan, range, offset)?
         }
         None if is_code => note_generated_code(ctx),
         None => {}
