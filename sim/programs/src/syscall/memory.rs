@@ -194,12 +194,7 @@ pub async fn msync(ctx: &Context, addr: Address, length: u64, flags: MsyncFlags)
 }
 
 pub fn shmget(ctx: &Context, key: i32, size: u64, shmflg: i32) -> SysResult<i32> {
-    ctx.machine.vfs.shm.get_or_create(
-        key,
-        size,
-        shmflg & libc::IPC_CREAT != 0,
-        shmflg & libc::IPC_EXCL != 0,
-    )
+    ctx.machine.vfs.shm.get_or_create(key, size, shmflg)
 }
 
 pub fn shmat(ctx: &Context, shmid: i32, shmaddr: Address, shmflg: i32) -> SysResult<Address> {

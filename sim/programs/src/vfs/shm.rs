@@ -37,13 +37,9 @@ impl Segment {
 pub struct Segments(RefCell<BTreeMap<i32, Segment>>);
 
 impl Segments {
-    pub fn get_or_create(
-        &self,
-        key: i32,
-        size: u64,
-        may_create: bool,
-        is_exclusive: bool,
-    ) -> SysResult<i32> {
+    pub fn get_or_create(&self, key: i32, size: u64, flags: i32) -> SysResult<i32> {
+        let may_create = flags & libc::IPC_CREAT != 0;
+        let is_exclusive = flags & libc::IPC_EXCL != 0;
         let mut segments = self.0.borrow_mut();
         match segments.iter().find(|(_, segment)| key != libc::IPC_PRIVATE && segment.key == key) {
             Some(_) if may_create && is_exclusive => return Err(Errno::EEXIST),
