@@ -25,7 +25,7 @@ use crate::abi::{
 };
 use crate::context::{Blocking, Context};
 use crate::vfs::namespace;
-use crate::vfs::path::{self, LastLink};
+use crate::vfs::path;
 
 /// The delay before the first retransmission of a SYN. It doubles each time.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
@@ -109,12 +109,7 @@ impl Socket {
             None => return Err(Errno::EINVAL),
             Some(0) => UnixName::Abstract(self.kind, name.to_vec()),
             Some(_) => {
-                let place = path::resolve(
-                    ctx,
-                    Fd::AT_FDCWD,
-                    OsStr::from_bytes(name).as_ref(),
-                    LastLink::Follow,
-                )?;
+                let place = path::resolve_from_cwd(ctx, OsStr::from_bytes(name).as_ref())?;
                 let node = place.entry.node().ok_or(Errno::ECONNREFUSED)?;
                 node.check_access(ctx, AccessMode::W_OK)?;
                 UnixName::Inode(node.id())

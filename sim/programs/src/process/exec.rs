@@ -15,16 +15,14 @@ use std::rc::Rc;
 use super::futex_release::FutexRelease;
 use super::loader::{self, Interpreter};
 use super::{AddressSpace, Image, Thread, exit};
-use crate::abi::{
-    AccessMode, Errno, Fd, PrctlOption, Ptr, Resource, Signal, SysResult, WaitStatus,
-};
+use crate::abi::{AccessMode, Errno, PrctlOption, Ptr, Resource, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
 use crate::tracer::{Memory, Resume, Tracee, confined, maps, real_memory, scan_file};
-use crate::vfs::path::{self, Entry, LastLink, Place};
+use crate::vfs::path::{self, Entry, Place};
 use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
 /// How many scripts may name another script as their interpreter. Source: execve(2).
@@ -102,7 +100,7 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
 fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResult<(Place, File)> {
     let mut path = PathBuf::from(path);
     for _ in 0..INTERPRETER_DEPTH_MAX {
-        let place = path::resolve(ctx, Fd::AT_FDCWD, &path, LastLink::Follow)?;
+        let place = path::resolve_from_cwd(ctx, &path)?;
         image.executable = place.path.display().to_string();
         let file = open_executable(ctx, &place, maps::EXECUTABLE_COPY)?;
         let mut header = vec![0; HEADER_BYTES];

@@ -19,10 +19,10 @@ use object::elf::{FileHeader64, PT_INTERP, ProgramHeader64};
 use object::{LittleEndian as LE, pod};
 
 use super::exec::open_executable;
-use crate::abi::{Errno, Fd, PAGE_BYTES, SysResult};
+use crate::abi::{Errno, PAGE_BYTES, SysResult};
 use crate::context::Context;
 use crate::tracer::maps;
-use crate::vfs::path::{self, Entry, LastLink, Place};
+use crate::vfs::path::{self, Entry, Place};
 use crate::vfs::{memory_file, path_for_tracees};
 
 const PATH_BYTES_MAX: u64 = libc::PATH_MAX as u64;
@@ -109,7 +109,7 @@ fn find_interpreter(
     segment: InterpreterSegment,
     path: &Path,
 ) -> SysResult<Option<Interpreter>> {
-    let place = path::resolve(ctx, Fd::AT_FDCWD, path, LastLink::Follow);
+    let place = path::resolve_from_cwd(ctx, path);
     let is_on_mount = place.as_ref().is_ok_and(|place| place.entry.node().is_some());
     // That includes one in a hidden directory, such as Homebrew's.
     if ctx.machine.vfs.container.is_none() && path.is_absolute() && !is_on_mount {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use super::{AddressSpace, Process, Thread, exec, exit};
 use crate::Program;
 use crate::abi::{
-    AccessMode, CloneFlags, Errno, Fd, Pid, Ptr, Resource, Signal, SysResult, WaitStatus,
+    AccessMode, CloneFlags, Errno, Pid, Ptr, Resource, Signal, SysResult, WaitStatus,
 };
 use crate::context::Context;
 use crate::debug::caller;
@@ -20,7 +20,7 @@ use crate::quota::{PROCESSES_MAX, THREADS_MAX};
 use crate::sched::Watchdog;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{HostPid, Resume, Tracee, child, real_memory, seccomp};
-use crate::vfs::path::{self, LastLink};
+use crate::vfs::path;
 use crate::vfs::{Handle, Location};
 
 /// Starts a process without a parent.
@@ -50,16 +50,13 @@ pub fn start_process(
         io::Error::new(io::Error::from(errno).kind(), format!("{path}: {}", errno.description()))
     };
     let start = || {
-        let directory =
-            path::resolve(&ctx, Fd::AT_FDCWD, program.folder.as_ref(), LastLink::Follow);
+        let directory = path::resolve_from_cwd(&ctx, program.folder.as_ref());
         let directory = directory.map_err(|errno| describe(&program.folder, errno))?;
         process.working_directory.replace(Rc::new(Location::of(directory)));
         let executable = find_executable(&ctx, program)?;
         exec::execute(&ctx, &executable, bytes(&program.args), bytes(&program.env)).map_err(
             |errno| match errno {
-                Errno::ENOENT
-                    if path::resolve(&ctx, Fd::AT_FDCWD, &executable, LastLink::Follow).is_ok() =>
-                {
+                Errno::ENOENT if path::resolve_from_cwd(&ctx, &executable).is_ok() => {
                     describe(&format!("the interpreter of {}", program.path), errno)
                 }
                 _ => describe(&program.path, errno),
@@ -79,7 +76,7 @@ fn find_executable(ctx: &Context, program: &Program) -> io::Result<PathBuf> {
         return Ok(name.into());
     }
     let is_executable = |path: &PathBuf| {
-        path::resolve(ctx, Fd::AT_FDCWD, path, LastLink::Follow).is_ok_and(|place| {
+        path::resolve_from_cwd(ctx, path).is_ok_and(|place| {
             !place.entry.is_directory()
                 && place.check_access(&ctx.credentials(), AccessMode::X_OK).is_ok()
         })

@@ -10,7 +10,7 @@ use crate::abi::{AtFlags, Errno, Fd, Mode, RenameFlags, SysResult};
 use crate::context::Context;
 use crate::fd::FileKind;
 use crate::process::credentials::Capability;
-use crate::vfs::path::{self, LastLink, Place};
+use crate::vfs::path::{self, Place};
 use crate::vfs::{Location, namespace};
 
 pub fn getdents64(ctx: &Context, fd: Fd, dirp: Address, count: u32) -> SysResult<usize> {
@@ -175,7 +175,7 @@ pub fn getcwd(ctx: &Context, buf: OutBuffer, size: usize) -> SysResult<usize> {
 }
 
 pub fn chdir(ctx: &Context, path: PathPtr) -> SysResult {
-    change_directory(ctx, path::resolve(ctx, Fd::AT_FDCWD, &path.read(ctx)?, LastLink::Follow)?)
+    change_directory(ctx, path::resolve_from_cwd(ctx, &path.read(ctx)?)?)
 }
 
 pub fn fchdir(ctx: &Context, fd: Fd) -> SysResult {

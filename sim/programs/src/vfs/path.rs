@@ -255,6 +255,11 @@ pub fn resolve(ctx: &Context, dirfd: Fd, path: &Path, link: LastLink) -> SysResu
     if place.entry.exists() { Ok(place) } else { Err(not_found(ctx, &place.path)) }
 }
 
+/// Like [`resolve`], from the working directory and through a link at the end.
+pub fn resolve_from_cwd(ctx: &Context, path: &Path) -> SysResult<Place> {
+    resolve(ctx, Fd::AT_FDCWD, path, LastLink::Follow)
+}
+
 /// Resolves the path of a regular file that is created if it is missing.
 pub fn resolve_to_create(
     ctx: &Context,
