@@ -6,14 +6,14 @@
 //! machine id or the boot id, or does anything else that is reported.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use filesystem::Tree;
-use host::Host;
 use host::backend::Attachment;
 use host::internal::{IsolatedTask, Isolation};
+use host::{Host, Mutex};
 
 use crate::abi::WaitStatus;
 use crate::boot::supervise;
@@ -62,8 +62,7 @@ pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
 
 fn look_up_or_run(host: &Host, isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResult>> {
     let key = format!("{} {}", isolation.fingerprint, describe_inputs(launch));
-    let lock = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, result)) = lock().iter().find(|(known, _)| *known == key) {
+    if let Some((_, result)) = CACHE.lock().iter().find(|(known, _)| *known == key) {
         return result.clone();
     }
     let result = run_isolated(isolation, launch, None);
@@ -71,7 +70,7 @@ fn look_up_or_run(host: &Host, isolation: &Isolation, launch: &Launch) -> Option
     if host.raw_backend().is_run_cancelled() {
         return None;
     }
-    let mut cache = lock();
+    let mut cache = CACHE.lock();
     if cache.len() == ENTRIES_MAX {
         cache.pop_front();
     }
@@ -90,11 +89,11 @@ fn run_isolated(
     let task: IsolatedTask = Box::new(move |copy| {
         Box::pin(async move {
             let done = run(copy, launch).await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = done;
+            *slot.lock() = done;
         })
     });
     let is_unremarkable = (isolation.run)(task, attachment);
-    let result = result.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let result = result.lock().take();
     result.filter(|_| is_unremarkable).map(Arc::new)
 }
 
@@ -127,12 +126,12 @@ async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {
     let listener = Arc::new(move |line: OutputLine<'_>| {
         let source = if line.is_stdout { LogSource::Stdout } else { LogSource::Stderr };
         let text = Some(line.text.to_string()).filter(|text| !text.is_empty());
-        printed.lock().unwrap_or_else(PoisonError::into_inner).extend(text.map(|it| (source, it)));
+        printed.lock().extend(text.map(|it| (source, it)));
         false
     });
     let started_at = host.now();
     let exit = supervise(host.clone(), launch, Some(listener)).await.ok()?;
-    let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
+    let lines = std::mem::take(&mut *lines.lock());
     let tree = scratch.borrow().tree().clone();
     let result = InitResult { tree, duration: host.now().since(started_at), lines };
     let suits_all_seeds = contacts.is_empty() && !has_read_identity.load(Ordering::Relaxed);

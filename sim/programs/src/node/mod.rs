@@ -8,13 +8,13 @@ mod output;
 mod settings;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use filesystem::device::Device;
 use host::internal::ProgramExit;
 use host::internal::services::RestartPolicy;
-use host::{Host, Members, NoteKind};
+use host::{Host, Members, Mutex, NoteKind};
 
 pub use settings::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
@@ -126,11 +126,11 @@ impl Node<'_> {
         let shared = watcher.clone();
         let stop_signal = launch.shutdown.signal;
         let listener = Arc::new(move |line: OutputLine<'_>| {
-            shared.lock().unwrap_or_else(PoisonError::into_inner).on_line(line.text);
+            shared.lock().on_line(line.text);
             false
         });
         let exit = self.report_error(supervise(self.host.clone(), launch, Some(listener)).await)?;
-        let watcher = watcher.lock().unwrap_or_else(PoisonError::into_inner);
+        let watcher = watcher.lock();
         let code = exit.status.shell_code();
         let is_crash = exit.recent_crash.is_some() || watcher.has_panicked(code);
         // A wrapper may exit with 0 after a crash, and would then count as a job.
