@@ -39,8 +39,7 @@ pub(super) fn frames(thread: &Thread) -> Vec<StackFrame> {
             let load = || (std::fs::read(path).unwrap_or_default(), Loader::new(path).ok());
             let (bytes, debug_info) = &*files.entry(path).or_insert_with(load);
             let elf = Elf::parse(bytes)?;
-            let address =
-                elf.address_of_offset(mapping.offset + (address - mapping.range.start))?;
+            let address = elf.address_of_offset(mapping.offset_of(address))?;
             Some((
                 describe(
                     &elf,

@@ -61,8 +61,7 @@ pub fn lseek(ctx: &Context, fd: Fd, offset: i64, whence: Whence) -> SysResult<u6
         return Err(Errno::EINVAL);
     }
     let size = match &file.kind {
-        FileKind::Regular(file) => file.size() as i64,
-        FileKind::ReadOnly(file) => file.size() as i64,
+        _ if let Some(size) = file.size() => size as i64,
         FileKind::Directory(_) => 0,
         FileKind::Device(_) => return Ok(0),
         _ => return Err(Errno::ESPIPE),

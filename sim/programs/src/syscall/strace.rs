@@ -208,9 +208,7 @@ pub fn sockaddr(memory: Memory, address: u64, len: u32) -> Option<String> {
 /// How a value behind a pointer is printed.
 pub trait Describe: Sized {
     /// Returns `None` to print only the pointer.
-    fn describe(self, _memory: Memory) -> Option<String> {
-        None
-    }
+    fn describe(self, memory: Memory) -> Option<String>;
 }
 
 macro_rules! describe {
