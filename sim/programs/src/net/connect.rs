@@ -24,8 +24,7 @@ use crate::abi::{
     AccessMode, Domain, Errno, Fd, MessageFlags, OptionLevel, SocketOption, SocketType, SysResult,
 };
 use crate::context::{Blocking, Context};
-use crate::vfs::namespace;
-use crate::vfs::path;
+use crate::vfs::{namespace, path};
 
 /// The delay before the first retransmission of a SYN. It doubles each time.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);

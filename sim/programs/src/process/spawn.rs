@@ -20,8 +20,7 @@ use crate::quota::{PROCESSES_MAX, THREADS_MAX};
 use crate::sched::Watchdog;
 use crate::tracer::vdso::SimulatorPages;
 use crate::tracer::{HostPid, Resume, Tracee, child, real_memory, seccomp};
-use crate::vfs::path;
-use crate::vfs::{Handle, Location};
+use crate::vfs::{Handle, Location, path};
 
 /// Starts a process without a parent.
 pub fn start_process(
