@@ -8,18 +8,22 @@ use std::time::Duration;
 
 use broker::PartitionId;
 use broker::client::{
-    Cluster, Codec, Consumer, FetchOptions, Fetched, PartitionReadError, Producer, ProducerOptions,
+    BatchOutcome, Cluster, Codec, Consumer, FetchOptions, Fetched, PartitionReadError, Producer,
+    ProducerOptions,
 };
 use broker::event::RecordEvent;
 use bytes::Bytes;
 use host::settings::{Keyword as Choice, SettingField, Settings, Text};
 use host::unit::Size;
-use host::{CancelOnDrop, Mono, Thread};
+use host::{CancelOnDrop, Host, Mono, Thread};
 use seed::workload::{Client, Workload, WorkloadRun};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::broker::kafka_content::value_source_bytes;
-use crate::broker::kafka_records::{BatchRecorder, SharedTopicWrites, emit_reads};
+use crate::broker::kafka_records::{
+    BatchRecorder, SharedTopicWrites, VALUE_HEADER_LEN, build_value_parts, emit_reads,
+    make_record_number,
+};
 use crate::common::per_run::PerRunWorkload;
 use crate::common::values::{self, ValueContent};
 
@@ -214,11 +218,41 @@ impl CommonProducerParams {
     }
 }
 
-/// A producer and its lane index for each partition of the topic.
+/// A producer, its lane index for each partition of the topic, and the source of its values.
 #[derive(Clone)]
 pub(crate) struct TopicProducer {
     pub(crate) producer: Arc<Producer>,
     pub(crate) lane_by_partition: Arc<Vec<usize>>,
+    host: Host,
+    writer_id: u64,
+    content_kind: ValueContent,
+    value_source_bytes: Bytes,
+}
+
+impl TopicProducer {
+    /// Waits for buffer space and submits a value of `len` bytes to `partition`, modulo the topic's
+    /// partition count. If `wants_outcome` is true, returns a receiver for the outcome of its batch.
+    pub(crate) async fn submit_record(
+        &self,
+        partition: u64,
+        len: u64,
+        wants_outcome: bool,
+    ) -> Option<oneshot::Receiver<BatchOutcome>> {
+        let partition = partition as usize % self.lane_by_partition.len();
+        let lane = self.lane_by_partition[partition];
+        let reservation = self.producer.reserve_buffer(len).await;
+        let time = record_timestamp_ms(self.host.now());
+        let content_len = len - VALUE_HEADER_LEN;
+        let value = |sequence| {
+            let number = make_record_number(self.content_kind, partition as u32, sequence);
+            build_value_parts(&self.value_source_bytes, self.writer_id, number, content_len)
+        };
+        if wants_outcome {
+            return Some(self.producer.put_with_receiver(lane, reservation, time, value));
+        }
+        self.producer.put(lane, reservation, time, value);
+        None
+    }
 }
 
 impl CommonProducerParams {
@@ -249,29 +283,31 @@ impl CommonProducerParams {
         written: &SharedTopicWrites,
         options: ProducerOptions,
     ) -> TopicProducer {
-        let acks = options.acks;
-        let idempotent = options.idempotent;
-        let client = client.clone();
-        let topic_writes = written.clone();
-        let content_kind = self.content;
-        let host = client.host.clone();
         let recorder = BatchRecorder {
-            client,
+            client: client.clone(),
             producer_index,
             producer_count,
-            topic_writes,
-            content_kind,
-            acks,
-            idempotent,
+            topic_writes: written.clone(),
+            content_kind: self.content,
+            acks: options.acks,
+            idempotent: options.idempotent,
         };
-        let producer = Producer::new(&host, thread, cluster, options, Arc::new(recorder));
+        let writer_id = recorder.writer_id();
+        let producer = Producer::new(&client.host, thread, cluster, options, Arc::new(recorder));
         // Another client may have created the topic with fewer partitions.
         let partitions = cluster.partition_count(&self.topic.0).unwrap_or(u32::MAX);
         let partition_ids =
             (0..partitions.min(self.partitions as u32)).map(|at| self.topic_partition(at));
         let lanes =
             partition_ids.map(|partition_id| producer.partition_index(&partition_id)).collect();
-        TopicProducer { producer: Arc::new(producer), lane_by_partition: Arc::new(lanes) }
+        TopicProducer {
+            producer: Arc::new(producer),
+            lane_by_partition: Arc::new(lanes),
+            host: client.host.clone(),
+            writer_id,
+            content_kind: self.content,
+            value_source_bytes: value_source_bytes(self.content),
+        }
     }
 }
 
@@ -306,8 +342,6 @@ pub(crate) async fn spawn_and_join_each<F: Future<Output = ()> + Send + 'static>
 /// The per-run state of a producer workload.
 pub(crate) struct ProducerLoad<A> {
     pub(crate) params: WithCommonParams<A>,
-    pub(crate) content_kind: ValueContent,
-    pub(crate) value_source_bytes: Bytes,
     pub(crate) write_tracker: SharedTopicWrites,
 }
 
@@ -317,23 +351,16 @@ where
     ProducerLoad<A>: WorkloadRun,
 {
     let client_count = params.common.clients;
-    let content_kind = params.common.content;
-    let new_load = move || {
-        let params = params.clone();
-        let value_source_bytes = value_source_bytes(content_kind);
-        ProducerLoad {
-            params,
-            content_kind,
-            value_source_bytes,
-            write_tracker: SharedTopicWrites::default(),
-        }
+    let new_load = move || ProducerLoad {
+        params: params.clone(),
+        write_tracker: SharedTopicWrites::default(),
     };
     PerRunWorkload { client_count, new_load }
 }
 
 /// Returns the timestamp of a record submitted at `now`, in ms since the Unix epoch. It is
 /// monotonic time added to a fixed date, so that a run's events do not depend on the real date.
-pub(crate) fn record_timestamp_ms(now: Mono) -> i64 {
+fn record_timestamp_ms(now: Mono) -> i64 {
     BASE_TIMESTAMP_MS + (now.0 / 1_000_000) as i64
 }
 

@@ -24,7 +24,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use crate::broker::kafka::{
     self, MIN_TIME_PER_RECORD, Partitioner, ProducerLoad, TopicProducer, WithCommonParams,
 };
-use crate::broker::kafka_records::{self, VALUE_HEADER_LEN, make_record_number, make_writer_id};
+use crate::broker::kafka_records;
 use crate::common::timing;
 
 /// The number of records per burst when `rate` is 0.
@@ -150,7 +150,6 @@ impl ProducerLoad<KafkaAsyncParams> {
         let common = &self.params.common;
         let (min, max) = common.value_size_range();
         let is_random = common.partitioner == Partitioner::Random;
-        let writer = make_writer_id(client.number, 0);
         kafka_records::emit_submitted(client, records.end - records.start);
         for record in records {
             let len = if min == max { min } else { rng.between(min, max) };
@@ -161,24 +160,7 @@ impl ProducerLoad<KafkaAsyncParams> {
             if common.has_interpreter_lock() {
                 thread.run_job(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
-            let at = partition as usize % topic_producer.lane_by_partition.len();
-            let reservation = topic_producer.producer.reserve_buffer(len).await;
-            let time = kafka::record_timestamp_ms(client.host.now());
-            let value = |sequence| {
-                let number = make_record_number(self.content_kind, at as u32, sequence);
-                kafka_records::build_value_parts(
-                    &self.value_source_bytes,
-                    writer,
-                    number,
-                    len - VALUE_HEADER_LEN,
-                )
-            };
-            topic_producer.producer.put(
-                topic_producer.lane_by_partition[at],
-                reservation,
-                time,
-                value,
-            );
+            topic_producer.submit_record(partition, len, false).await;
         }
     }
 }

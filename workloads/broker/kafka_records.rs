@@ -42,7 +42,7 @@ pub(crate) struct TopicWriteTracker {
 }
 
 /// Returns the writer id of one producer of a client.
-pub(crate) fn make_writer_id(client: u64, producer: u64) -> u64 {
+fn make_writer_id(client: u64, producer: u64) -> u64 {
     WriterId::new(client, producer).0
 }
 
@@ -90,7 +90,7 @@ impl BatchRecorder {
         );
     }
 
-    fn writer_id(&self) -> u64 {
+    pub(crate) fn writer_id(&self) -> u64 {
         make_writer_id(self.client.number, self.producer_index)
     }
 }

@@ -15,13 +15,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::client::{BatchOutcome, Producer};
+use broker::client::BatchOutcome;
 use host::unit::DurationRange;
 use host::{Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::broker::kafka::{self, Partitioner, ProducerLoad, WithCommonParams};
-use crate::broker::kafka_records::{self, VALUE_HEADER_LEN, make_record_number, make_writer_id};
+use crate::broker::kafka::{self, Partitioner, ProducerLoad, TopicProducer, WithCommonParams};
+use crate::broker::kafka_records;
 use crate::common::timing;
 
 /// How long a thread waits when the plan skips its record: about the time that sending it would
@@ -62,10 +62,7 @@ struct SyncSendWorker {
     load: Arc<ProducerLoad<SyncProducerParams>>,
     client: Client,
     thread: Thread,
-    producer: Arc<Producer>,
-    /// The producer's lane index for each partition.
-    lane_by_partition: Arc<Vec<usize>>,
-    writer_id: u64,
+    topic_producer: TopicProducer,
     /// The index of this thread among the threads of all clients.
     global_thread_index: u64,
     /// The number of threads across all clients.
@@ -75,7 +72,7 @@ struct SyncSendWorker {
 /// The randomly chosen properties of one record.
 struct RandomRecordParams {
     partition: u64,
-    content_len: u64,
+    len: u64,
     think_time: Duration,
 }
 
@@ -83,17 +80,14 @@ impl ProducerLoad<SyncProducerParams> {
     fn sample_record(&self, op: u64, rng: &mut Rng) -> RandomRecordParams {
         let common = &self.params.common;
         let (min, max) = common.value_size_range();
-        let content = rng.between(min, max) - VALUE_HEADER_LEN;
+        let len = rng.between(min, max);
         let random_partition = rng.below(common.partitions);
         let partition = match common.partitioner {
             Partitioner::Random => random_partition,
             Partitioner::RoundRobin => op % common.partitions,
         };
-        RandomRecordParams {
-            partition,
-            content_len: content,
-            think_time: timing::sample_duration(self.params.specific.think, rng),
-        }
+        let think_time = timing::sample_duration(self.params.specific.think, rng);
+        RandomRecordParams { partition, len, think_time }
     }
 
     /// Returns the number of producers per client.
@@ -123,30 +117,12 @@ impl SyncSendWorker {
     async fn send_record(&self, record: &RandomRecordParams) {
         let clock = self.client.host.clock();
         let began = clock.now();
-        let bytes = record.content_len + VALUE_HEADER_LEN;
         if self.load.params.common.has_interpreter_lock() {
-            self.thread.run_job(Work { kind: "interpreter", bytes }, || ()).await;
+            self.thread.run_job(Work { kind: "interpreter", bytes: record.len }, || ()).await;
         }
         kafka_records::emit_submitted(&self.client, 1);
-        let reservation = self.producer.reserve_buffer(bytes).await;
-        let at = record.partition as usize % self.lane_by_partition.len();
-        let load = &self.load;
-        let writer = self.writer_id;
-        let partition = at as u32;
-        let value = |sequence| {
-            let number = make_record_number(load.content_kind, partition, sequence);
-            kafka_records::build_value_parts(
-                &load.value_source_bytes,
-                writer,
-                number,
-                record.content_len,
-            )
-        };
-        let time = kafka::record_timestamp_ms(clock.now());
-        let outcome = self
-            .producer
-            .put_with_receiver(self.lane_by_partition[at], reservation, time, value)
-            .await;
+        let receiver = self.topic_producer.submit_record(record.partition, record.len, true).await;
+        let outcome = receiver.expect("the outcome was requested").await;
         if outcome == Ok(BatchOutcome::LeftOut) {
             clock.sleep(SKIPPED_RECORD_DELAY).await;
         } else if clock.now() == began {
@@ -167,7 +143,6 @@ impl WorkloadRun for ProducerLoad<SyncProducerParams> {
             let shared = (self.producers_per_client() == 1)
                 .then(|| common.new_producer(&client, &cluster, (0, 1), &self.write_tracker));
             let worker = |at| {
-                let at_producer = if shared.is_some() { 0 } else { at };
                 let topic_producer = shared.clone().unwrap_or_else(|| {
                     common.new_producer(&client, &cluster, (at, threads), &self.write_tracker)
                 });
@@ -175,9 +150,7 @@ impl WorkloadRun for ProducerLoad<SyncProducerParams> {
                     load: self.clone(),
                     client: client.clone(),
                     thread: thread.clone(),
-                    producer: topic_producer.producer,
-                    lane_by_partition: topic_producer.lane_by_partition,
-                    writer_id: make_writer_id(client.number, at_producer),
+                    topic_producer,
                     global_thread_index: client.index * threads + at,
                     total_threads: common.clients * threads,
                 };

@@ -20,7 +20,6 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use broker::client::{BatchOutcome, ProducerOptions};
-use bytes::Bytes;
 use host::settings::{Keyword as Choice, Text};
 use host::unit::{Size, nanos};
 use host::{Thread, Work};
@@ -29,10 +28,7 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::oneshot::Receiver;
 
 use crate::broker::kafka::{self, Acks, CommonProducerParams, MIN_TIME_PER_RECORD, TopicProducer};
-use crate::broker::kafka_content::value_source_bytes;
-use crate::broker::kafka_records::{
-    self, SharedTopicWrites, VALUE_HEADER_LEN, make_record_number, make_writer_id,
-};
+use crate::broker::kafka_records::{self, SharedTopicWrites};
 use crate::broker::v8::{self, V8Heap};
 use crate::common::per_run::PerRunWorkload;
 use crate::common::values::ValueContent;
@@ -118,15 +114,10 @@ pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, Str
     if params.client == ProducerLibrary::Accumulating && params.buffer_memory.0 < params.value.0 {
         return Err("`buffer_memory` must hold at least one value".into());
     }
-    let new_load = move || {
-        let params = params.clone();
-        let common = common.clone();
-        WorkerPoolLoad {
-            params,
-            common,
-            topic_writes: SharedTopicWrites::default(),
-            value_source_bytes: value_source_bytes(ValueContent::Json),
-        }
+    let new_load = move || WorkerPoolLoad {
+        params: params.clone(),
+        common: common.clone(),
+        topic_writes: SharedTopicWrites::default(),
     };
     Ok(PerRunWorkload { client_count: 1, new_load })
 }
@@ -174,7 +165,6 @@ struct WorkerPoolLoad {
     params: KafkaWorkerPoolParams,
     common: CommonProducerParams,
     topic_writes: SharedTopicWrites,
-    value_source_bytes: Bytes,
 }
 
 /// One Node.js worker thread, with its producer and heap.
@@ -185,7 +175,6 @@ struct NodeJsWorker {
     /// The V8 helper thread that does this worker's background work.
     v8_helper_thread: Thread,
     topic_producer: TopicProducer,
-    writer_id: u64,
     heap: V8Heap,
     /// Counts submitted records, to choose partitions round-robin.
     submitted_records: u64,
@@ -289,33 +278,9 @@ impl NodeJsWorker {
     /// Submits one record. If `wants_outcome` is true, returns a receiver for the outcome of its
     /// batch.
     async fn submit_record(&mut self, wants_outcome: bool) -> Option<Receiver<BatchOutcome>> {
-        let load = &self.load;
-        let made = &self.topic_producer;
-        let bytes = load.params.value.0;
-        let at = (self.submitted_records % made.lane_by_partition.len() as u64) as usize;
+        let partition = self.submitted_records;
         self.submitted_records += 1;
-        let reservation = made.producer.reserve_buffer(bytes).await;
-        let time = kafka::record_timestamp_ms(self.client.host.now());
-        let writer = self.writer_id;
-        let value = |sequence| {
-            let number = make_record_number(ValueContent::Json, at as u32, sequence);
-            kafka_records::build_value_parts(
-                &load.value_source_bytes,
-                writer,
-                number,
-                bytes - VALUE_HEADER_LEN,
-            )
-        };
-        if wants_outcome {
-            return Some(made.producer.put_with_receiver(
-                made.lane_by_partition[at],
-                reservation,
-                time,
-                value,
-            ));
-        }
-        made.producer.put(made.lane_by_partition[at], reservation, time, value);
-        None
+        self.topic_producer.submit_record(partition, self.load.params.value.0, wants_outcome).await
     }
 }
 
@@ -366,7 +331,6 @@ impl WorkloadRun for WorkerPoolLoad {
                     thread: thread.clone(),
                     v8_helper_thread,
                     topic_producer: made,
-                    writer_id: make_writer_id(client.number, at),
                     heap: V8Heap::default(),
                     submitted_records: at,
                 };
