@@ -189,12 +189,7 @@ impl CommonProducerParams {
     /// Returns the thread that runs a client's application code. With an interpreter lock it is
     /// separate from the I/O thread, because connections wait for brokers and not for the lock.
     pub(crate) fn application_thread(&self, client: &Client) -> Thread {
-        client.host.thread(if self.has_interpreter_lock() { "interpreter" } else { IO_THREAD })
-    }
-
-    /// Whether a client's threads share an interpreter lock.
-    pub(crate) fn has_interpreter_lock(&self) -> bool {
-        self.interpreter
+        client.host.thread(if self.interpreter { "interpreter" } else { IO_THREAD })
     }
 
     fn topic_partition(&self, partition: u32) -> PartitionId {

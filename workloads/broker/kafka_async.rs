@@ -157,7 +157,7 @@ impl ProducerLoad<KafkaAsyncParams> {
                 true => rng.below(common.partitions),
                 false => record % common.partitions,
             };
-            if common.has_interpreter_lock() {
+            if common.interpreter {
                 thread.run_job(Work { kind: "interpreter_alone", bytes: len }, || ()).await;
             }
             topic_producer.submit_record(partition, len, false).await;

@@ -89,15 +89,6 @@ impl ProducerLoad<SyncProducerParams> {
         let think_time = timing::sample_duration(self.params.specific.think, rng);
         RandomRecordParams { partition, len, think_time }
     }
-
-    /// Returns the number of producers per client.
-    fn producers_per_client(&self) -> u64 {
-        if self.params.specific.producers == ProducerSharing::Shared {
-            1
-        } else {
-            self.params.specific.threads
-        }
-    }
 }
 
 impl SyncSendWorker {
@@ -117,7 +108,7 @@ impl SyncSendWorker {
     async fn send_record(&self, record: &RandomRecordParams) {
         let clock = self.client.host.clock();
         let began = clock.now();
-        if self.load.params.common.has_interpreter_lock() {
+        if self.load.params.common.interpreter {
             self.thread.run_job(Work { kind: "interpreter", bytes: record.len }, || ()).await;
         }
         kafka_records::emit_submitted(&self.client, 1);
@@ -140,7 +131,7 @@ impl WorkloadRun for ProducerLoad<SyncProducerParams> {
             let thread = common.application_thread(&client);
             let cluster = common.connect_and_create_topic(&client).await;
             let threads = self.params.specific.threads;
-            let shared = (self.producers_per_client() == 1)
+            let shared = (self.params.specific.producers == ProducerSharing::Shared)
                 .then(|| common.new_producer(&client, &cluster, (0, 1), &self.write_tracker));
             let worker = |at| {
                 let topic_producer = shared.clone().unwrap_or_else(|| {
