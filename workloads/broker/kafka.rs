@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker::PartitionId;
 use broker::client::{
     BatchOutcome, Cluster, Codec, Consumer, FetchOptions, Fetched, PartitionReadError, Producer,
-    ProducerOptions,
+    ProducerOptions, StartPosition,
 };
 use broker::event::RecordEvent;
 use bytes::Bytes;
@@ -45,6 +45,8 @@ host::settings! {
     pub enum Partitioner { RoundRobin = "round_robin", Random = "drawn" }
     /// Which replicas must have a batch before it is acknowledged (Kafka's `acks`).
     pub enum Acks { None = "0", Leader = "1", All = "all" }
+    /// Where in each partition a consumer starts to read if it has no committed offset.
+    pub enum StartFrom { Start = "start", End = "end" }
 
     /// The parameters that all producer workloads share.
     pub struct CommonProducerParams {
@@ -97,6 +99,12 @@ host::settings! {
         interpreter: bool = "off";
         /// Each client starts after a random delay of at most this duration.
         stagger: Duration = "20ms", "0ns..1h";
+    }
+}
+
+impl StartFrom {
+    pub(crate) fn position(self) -> StartPosition {
+        if self == StartFrom::End { StartPosition::End } else { StartPosition::Start }
     }
 }
 

@@ -17,15 +17,13 @@ use host::settings::Text;
 use host::unit::Size;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::broker::{kafka, kafka_records};
+use crate::broker::kafka::{self, StartFrom};
+use crate::broker::kafka_records;
 use crate::common::per_run::PerRunWorkload;
 use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
 
 host::settings! {
-    /// Where in each partition a client starts to read.
-    pub enum StartFrom { Start = "start", End = "end" }
-
     /// The parameters of `kafka_consumer`.
     pub struct KafkaConsumerParams {
         /// The number of clients. Each one reads every record.
@@ -72,11 +70,7 @@ struct KafkaConsumerLoad {
 
 impl KafkaConsumerLoad {
     fn start_positions(&self) -> Vec<(PartitionId, StartPosition)> {
-        let begin = if self.params.from == StartFrom::End {
-            StartPosition::End
-        } else {
-            StartPosition::Start
-        };
+        let begin = self.params.from.position();
         let start_of = |partition| (PartitionId::new(&self.params.topic.0, partition), begin);
         (0..self.params.partitions as u32).map(start_of).collect()
     }

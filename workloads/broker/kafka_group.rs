@@ -11,16 +11,15 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::PartitionId;
-use broker::client::{
-    Cluster, FetchOptions, Fetched, GroupMemberConfig, Member, ProcessingTime, StartPosition,
-};
+use broker::client::{Cluster, FetchOptions, Fetched, GroupMemberConfig, Member, ProcessingTime};
 use broker::event::GroupEvent;
 use host::Mono;
 use host::settings::Text;
 use host::unit::{DurationRange, Ratio, Size};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
-use crate::broker::{kafka, kafka_records};
+use crate::broker::kafka::{self, StartFrom};
+use crate::broker::kafka_records;
 use crate::common::per_run::PerRunWorkload;
 use crate::common::progress::AnySuccessTracker;
 use crate::common::timing;
@@ -31,8 +30,6 @@ const READ_BACK_TIMEOUT: Duration = Duration::from_secs(8);
 host::settings! {
     /// The rebalance protocol.
     pub enum RebalanceProtocol { Eager = "eager", Cooperative = "cooperative" }
-    /// Where a group starts to read if it has no committed offset.
-    pub enum AutoOffsetReset { Start = "start", End = "end" }
 
     /// The parameters of `kafka_group`.
     pub struct KafkaGroupParams {
@@ -60,7 +57,7 @@ host::settings! {
         /// records.
         commit_every: Duration = "5s", "0ns..1h";
         /// Where the group starts to read if it has no committed offset.
-        from: AutoOffsetReset = "start";
+        from: StartFrom = "start";
         /// How long a member takes to process the records of one fetch.
         work: DurationRange = "0ns", "0ns..1h";
         /// The percentage of fetches on which a member stalls. A stalled member sends no
@@ -126,11 +123,7 @@ impl KafkaGroupLoad {
             heartbeat,
             leaves: self.params.leaves,
             commit_every,
-            begin: if self.params.from == AutoOffsetReset::End {
-                StartPosition::End
-            } else {
-                StartPosition::Start
-            },
+            begin: self.params.from.position(),
             patience: FetchOptions { wait, min_bytes: 1, max_bytes: max_bytes.0, request_timeout },
         }
     }
