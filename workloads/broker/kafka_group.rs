@@ -137,14 +137,10 @@ impl KafkaGroupLoad {
     /// Samples the processing time and stall time for batch number `batch`.
     fn sample_processing_time(&self, client: &Client, began: Mono, batch: u64) -> ProcessingTime {
         let mut rng = client.host.rng("group_work", batch);
-        let work_time = timing::sample_duration(self.params.work, &mut rng);
-        match rng.chance(self.params.stalls.0) && !self.has_churn_ended(client, began) {
-            true => ProcessingTime {
-                works: work_time,
-                stands: timing::sample_duration(self.params.stall, &mut rng),
-            },
-            false => ProcessingTime { works: work_time, stands: Duration::ZERO },
-        }
+        let works = timing::sample_duration(self.params.work, &mut rng);
+        let stalls = rng.chance(self.params.stalls.0) && !self.has_churn_ended(client, began);
+        let stall = stalls.then(|| timing::sample_duration(self.params.stall, &mut rng));
+        ProcessingTime { works, stands: stall.unwrap_or_default() }
     }
 }
 

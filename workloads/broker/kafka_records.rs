@@ -225,19 +225,13 @@ pub(crate) fn emit_submitted(client: &Client, count: u64) {
 /// Emits an event for each run of fetched records. `is_read_back` is true after the final power
 /// loss.
 pub(crate) fn emit_reads(client: &Client, fetched: &Fetched<'_>, is_read_back: bool) {
-    for ConsecutiveRecords {
-        writer_id: writer,
-        first_record_number: first,
-        count,
-        first_offset: offset,
-    } in group_consecutive_records(&fetched.records)
-    {
+    for run in group_consecutive_records(&fetched.records) {
         client.host.emit(RecordEvent::Read {
             place: fetched.place.clone(),
-            client: writer,
-            first,
-            count,
-            offset,
+            client: run.writer_id,
+            first: run.first_record_number,
+            count: run.count,
+            offset: run.first_offset,
             watermark: fetched.watermark,
             back: is_read_back,
         });
