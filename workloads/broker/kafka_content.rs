@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use host::unit::Ratio;
 
-use crate::common::values::{self, ValueContent};
+use crate::common::values::{self, ValueContent, splitmix64};
 
 /// The size of the JSON pool in bytes. Values are taken from at most this many bytes of any pool.
 const JSON_POOL_LEN: usize = 4 << 20;
@@ -30,14 +30,6 @@ pub(crate) fn value_source_bytes(kind: ValueContent) -> Bytes {
 pub(crate) fn offset_in_pool(pool: &[u8], writer: u64, number: u64) -> usize {
     let room = pool.len().min(JSON_POOL_LEN) - MAX_CONTENT_LEN;
     (splitmix64(writer ^ splitmix64(number)) % room as u64) as usize
-}
-
-/// One step of splitmix64.
-fn splitmix64(n: u64) -> u64 {
-    let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 /// Generates `len` bytes of a JSON event log, with recurring names and varying numbers.

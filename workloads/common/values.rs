@@ -75,14 +75,21 @@ fn build_pattern_pool(ppm: u32) -> Vec<u8> {
     out
 }
 
+/// The increment of splitmix64's state.
+const SPLITMIX_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// One step of splitmix64.
+pub(crate) fn splitmix64(state: u64) -> u64 {
+    let mut z = state.wrapping_add(SPLITMIX_GAMMA);
+    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
+
 /// Returns a fixed sequence of `len` pseudo-random bytes (splitmix64).
 fn pseudo_random_bytes(len: usize) -> Vec<u8> {
-    let words = (1..len.div_ceil(8) + 1).map(|step| {
-        let mut z = (step as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)).to_le_bytes()
-    });
+    let states = (0..len.div_ceil(8)).map(|step| (step as u64).wrapping_mul(SPLITMIX_GAMMA));
+    let words = states.map(|state| splitmix64(state).to_le_bytes());
     let mut out = words.collect::<Vec<_>>().into_flattened();
     out.truncate(len);
     out
