@@ -16,9 +16,8 @@ use std::time::Duration;
 
 use host::Rng;
 use host::unit::{DurationRange, Ratio};
-use seed::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
-use store::client::{Client as Store, Outcome, TargetMembership};
+use store::client::{Client as Store, TargetMembership};
 
 use crate::common::per_run::PerRunWorkload;
 use crate::common::timing;
@@ -147,30 +146,19 @@ impl PlannedMembership {
                 }
             }
             MembershipChangeKind::ReplaceAll => {
-                let mut remaining: BTreeSet<u64> = (1..=hosts).collect();
-                next.voters.clear();
                 // Keep as few of the current voters as possible.
-                let mut order: Vec<u64> = non_voters.into_iter().collect();
-                order.iter().for_each(|id| {
-                    remaining.remove(id);
-                });
-                while order.len() < min_voters {
+                let mut remaining = std::mem::replace(&mut next.voters, non_voters);
+                while next.voters.len() < min_voters {
                     let id = pick_random_id(&remaining, rng)?;
                     remaining.remove(&id);
-                    order.push(id);
+                    next.voters.insert(id);
                 }
-                next.voters.extend(order);
                 next.learners.clear();
             }
             MembershipChangeKind::Remove | MembershipChangeKind::Shrink => return None,
         }
         next.learners.retain(|id| !next.voters.contains(id));
         (next != *self && next.voters.len() >= min_voters).then_some(next)
-    }
-
-    /// Returns the voters' ids as a bitmask.
-    fn voter_mask(&self) -> u64 {
-        voter_mask(&self.voters)
     }
 }
 
@@ -189,8 +177,8 @@ impl ReconfigureLoad {
         rng: &mut Rng,
     ) -> SampledReconfiguration {
         let min_voters = self.params.least as usize;
-        let waits_for_catch_up = rng.below(1_000_000) < u64::from(self.params.catch_up.0);
-        let replace_all = rng.below(1_000_000) < u64::from(self.params.replace_all.0);
+        let waits_for_catch_up = rng.chance(self.params.catch_up.0);
+        let replace_all = rng.chance(self.params.replace_all.0);
         let pause_after = timing::sample_duration(self.params.think, rng);
         let first = rng.below(SAMPLED_CHANGE_KINDS.len() as u64) as usize;
         // If a kind of change is impossible now, try the next kind.
@@ -214,14 +202,11 @@ impl ReconfigureLoad {
         op: u64,
         sampled: &SampledReconfiguration,
     ) {
-        let PlannedMembership { voters, learners } = sampled.target.clone();
-        let bits = sampled.target.voter_mask();
+        let bits = voter_mask(&sampled.target.voters);
         client.record_invocation(op, "change", "members", bits);
-        let voters = voters.into_iter().collect();
-        let learners = learners.into_iter().collect();
         let target = TargetMembership {
-            voters,
-            learners,
+            voters: sampled.target.voters.iter().copied().collect(),
+            learners: sampled.target.learners.iter().copied().collect(),
             catch_up: sampled.waits_for_catch_up,
             since: None,
         };
@@ -235,11 +220,7 @@ impl ReconfigureLoad {
         if differs {
             self.request_tracker.record_outcome(&outcome);
         }
-        let (op_outcome, version) = match outcome {
-            Outcome::Ok { version } => (OpOutcome::Ok, version),
-            Outcome::Unknown => (OpOutcome::Unknown, 0),
-            Outcome::Mismatch { .. } | Outcome::Fail(_) => (OpOutcome::Fail, 0),
-        };
+        let (op_outcome, version) = kv::outcome_and_version(&outcome);
         client.record_return(op, op_outcome, version, bits);
     }
 }
@@ -321,7 +302,7 @@ mod tests {
 
     #[test]
     fn voters_are_encoded_as_a_bitmask() {
-        assert_eq!(PlannedMembership::initial(5, 3).voter_mask(), 0b111);
-        assert_eq!(PlannedMembership::initial(5, 0).voter_mask(), 0b11111);
+        assert_eq!(voter_mask(&PlannedMembership::initial(5, 3).voters), 0b111);
+        assert_eq!(voter_mask(&PlannedMembership::initial(5, 0).voters), 0b11111);
     }
 }
