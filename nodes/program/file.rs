@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use host::doc::{Problem, SettingsReader, TomlDoc};
-use host::settings::SettingField;
 use host::text::{self, ReadError};
 use host::{Addr, Member, Members};
 
@@ -24,9 +23,9 @@ pub struct NodeSpec {
     pub(super) data_dir: PathBuf,
 }
 
-/// The contents of a config file, other than `[config]`.
-#[derive(Default)]
+/// The contents of a config file.
 struct ConfigFileContents {
+    config: Box<dyn DynNodeConfig>,
     me: Option<u64>,
     data_dir: Option<PathBuf>,
     members: Vec<Member>,
@@ -45,13 +44,8 @@ pub fn build_node_spec(
     for (key, value) in &flags.sets {
         doc.set(&format!("config.{key}"), value);
     }
-    let mut config = (node_type.default_config)();
-    let contents = read_config_doc(
-        &doc,
-        flags.config.as_deref(),
-        &(node_type.setting_fields)(),
-        config.as_mut(),
-    )?;
+    let contents = read_config_doc(&doc, flags.config.as_deref(), node_type)?;
+    let config = contents.config;
     config.validate().map_err(|why| settings_conflict_error(node_type, &file_doc, flags, &why))?;
     let flag_members = members_from_flags(&flags.peers, &flags.clients)?;
     let from_flags = !flag_members.is_empty();
@@ -119,15 +113,10 @@ fn settings_conflict_error(
     flags: &ServeArgs,
     why: &str,
 ) -> CliError {
-    let mut config = (node.default_config)();
-    let file_only = read_config_doc(
-        file_doc,
-        flags.config.as_deref(),
-        &(node.setting_fields)(),
-        config.as_mut(),
-    );
+    let file_only = read_config_doc(file_doc, flags.config.as_deref(), node);
+    let is_file_valid = file_only.is_ok_and(|contents| contents.config.validate().is_ok());
     match &flags.config {
-        Some(path) if file_only.is_err() || config.validate().is_err() => {
+        Some(path) if !is_file_valid => {
             CliError::bad_config_file(format!("{}: {why}", path.display()))
         }
         _ => CliError::usage(format!("--set: {why}")),
@@ -151,14 +140,7 @@ pub fn members_for_client(options: &ClientOptions) -> Result<Members, CliError> 
     let all = match &options.config {
         Some(path) => {
             let doc = load_config_doc(path)?;
-            let parse_as = |node: &NodeType| {
-                read_config_doc(
-                    &doc,
-                    Some(path),
-                    &(node.setting_fields)(),
-                    (node.default_config)().as_mut(),
-                )
-            };
+            let parse_as = |node: &NodeType| read_config_doc(&doc, Some(path), node);
             let store = &NODE_TYPES[0];
             let others = &NODE_TYPES[1..];
             let contents = parse_as(store).map_err(|error| {
@@ -200,11 +182,11 @@ fn problems_to_cli_error(problems: &[Problem]) -> CliError {
 fn read_config_doc(
     doc: &TomlDoc,
     file: Option<&Path>,
-    fields: &[SettingField],
-    config: &mut dyn DynNodeConfig,
+    node_type: &NodeType,
 ) -> Result<ConfigFileContents, CliError> {
     let mut reader = SettingsReader::new(doc);
-    let mut contents = ConfigFileContents::default();
+    let config = (node_type.default_config)();
+    let mut contents = ConfigFileContents { config, me: None, data_dir: None, members: Vec::new() };
     if let Some(text) = reader.read_scalar("", "me") {
         match text.parse() {
             Ok(me) => contents.me = Some(me),
@@ -225,7 +207,8 @@ fn read_config_doc(
     for at in 0..doc.count_tables("member") {
         contents.members.extend(read_member_section(&mut reader, &format!("member.{at}")));
     }
-    reader.read_fields("config", "", fields, &mut |name, text| config.set(name, text));
+    let fields = (node_type.setting_fields)();
+    reader.read_fields("config", "", &fields, &mut |name, text| contents.config.set(name, text));
     reader.finish();
     if reader.problems.is_empty() {
         contents.members.sort_by_key(|member| member.id);
@@ -338,13 +321,7 @@ mod tests {
     fn parse_config_text(text: &str) -> Result<ConfigFileContents, CliError> {
         let doc = TomlDoc::parse("dir/x.toml", text, "")
             .map_err(|problems| problems_to_cli_error(&problems))?;
-        let mut config = store::Config::default();
-        read_config_doc(
-            &doc,
-            Some(Path::new("dir/x.toml")),
-            &(NODE_TYPES[0].setting_fields)(),
-            &mut config,
-        )
+        read_config_doc(&doc, Some(Path::new("dir/x.toml")), &NODE_TYPES[0])
     }
 
     fn config_error_message(text: &str) -> String {
@@ -414,10 +391,7 @@ mod tests {
     fn invalid_set_flag_is_a_usage_error() {
         let mut doc = TomlDoc::parse("x.toml", VALID_CONFIG_TOML, "").unwrap();
         doc.set("config.hartbeat", "1ms");
-        let mut config = store::Config::default();
-        let failure = read_config_doc(&doc, None, &(NODE_TYPES[0].setting_fields)(), &mut config)
-            .err()
-            .unwrap();
+        let failure = read_config_doc(&doc, None, &NODE_TYPES[0]).err().unwrap();
         assert_eq!(failure.exit_code, 64);
         assert!(failure.message.contains("did you mean `heartbeat`?"), "{}", failure.message);
     }
