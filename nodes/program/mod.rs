@@ -56,13 +56,7 @@ impl DynNodeConfig for store::Config {
     }
 
     fn client_limits(&self) -> ListenerLimits {
-        let connections = listener_connection_limit(self.own.max_clients);
-        ListenerLimits {
-            connections,
-            frame: MAX_STORE_REQUEST_BYTES,
-            unfinished: MAX_PARTIAL_MESSAGE_BYTES,
-            window: SEND_WINDOW_BYTES,
-        }
+        listener_limits(self.own.max_clients, MAX_STORE_REQUEST_BYTES)
     }
 
     fn run_node(self: Box<Self>, host: Host, members: Members) -> NodeFuture {
@@ -82,13 +76,7 @@ impl DynNodeConfig for broker::Config {
     fn client_limits(&self) -> ListenerLimits {
         // Longer messages are not read.
         let frame = self.own.request_max.0.max(2 * self.own.message_max.0);
-        let connections = listener_connection_limit(self.own.max_connections);
-        ListenerLimits {
-            connections,
-            frame,
-            unfinished: MAX_PARTIAL_MESSAGE_BYTES,
-            window: SEND_WINDOW_BYTES,
-        }
+        listener_limits(self.own.max_connections, frame)
     }
 
     fn run_node(self: Box<Self>, host: Host, members: Members) -> NodeFuture {
@@ -96,10 +84,15 @@ impl DynNodeConfig for broker::Config {
     }
 }
 
-/// Returns three quarters of the node's own connection limit.
-fn listener_connection_limit(node_limit: u64) -> usize {
+/// Allows three quarters of the node's own connection limit, and messages of `frame` bytes.
+fn listener_limits(node_limit: u64, frame: u64) -> ListenerLimits {
     let node_limit = usize::try_from(node_limit).unwrap_or(usize::MAX);
-    (node_limit - node_limit / 4).max(1)
+    ListenerLimits {
+        connections: (node_limit - node_limit / 4).max(1),
+        frame,
+        unfinished: MAX_PARTIAL_MESSAGE_BYTES,
+        window: SEND_WINDOW_BYTES,
+    }
 }
 
 /// A type of node that this program can run.
