@@ -151,16 +151,16 @@ pub fn print_result(
     result: &CommandResult,
     format: OutputFormat,
 ) -> Result<ExitCode, CliError> {
-    match (format, result) {
-        (OutputFormat::Json, _) => {
+    match result {
+        _ if format == OutputFormat::Json => {
             write_stdout(format!("{}\n", result.to_json(command)).as_bytes())?
         }
-        (OutputFormat::Human, CommandResult::Done { version: None }) => write_stdout(b"done\n")?,
-        (OutputFormat::Human, CommandResult::Done { version: Some(version) }) => {
+        CommandResult::Done { version: None } => write_stdout(b"done\n")?,
+        CommandResult::Done { version: Some(version) } => {
             write_stdout(format!("done, version {version}\n").as_bytes())?;
         }
-        (OutputFormat::Human, CommandResult::Value { value, .. }) => write_stdout(value)?,
-        (OutputFormat::Human, CommandResult::Items { items, has_more }) => {
+        CommandResult::Value { value, .. } => write_stdout(value)?,
+        CommandResult::Items { items, has_more } => {
             let line = |item: &Item| {
                 let key = item.key.escape_ascii();
                 let value = item.value.escape_ascii();
@@ -171,20 +171,14 @@ pub fn print_result(
                 print_stderr("more keys follow the last one shown");
             }
         }
-        (OutputFormat::Human, CommandResult::Members { members }) => {
-            write_stdout(format_membership(members).as_bytes())?
-        }
-        (OutputFormat::Human, CommandResult::VersionMismatch { current_version: version }) => {
+        CommandResult::Members { members } => write_stdout(format_membership(members).as_bytes())?,
+        CommandResult::VersionMismatch { current_version: version } => {
             print_stderr(format_args!("not done: {VERSION_MISMATCH_MESSAGE}, but at {version}"));
         }
-        (OutputFormat::Human, CommandResult::NotApplied { reason: why }) => {
-            print_stderr(format_args!("not done: {why}"))
-        }
-        (OutputFormat::Human, CommandResult::OutcomeUnknown { reason: why }) => {
-            print_stderr(format_args!("unknown: {why}"))
-        }
-        (OutputFormat::Human, CommandResult::ReadUnanswered { reason: why }) => {
-            print_stderr(format_args!("no answer: {why}"))
+        CommandResult::NotApplied { reason } => print_stderr(format_args!("not done: {reason}")),
+        CommandResult::OutcomeUnknown { reason } => print_stderr(format_args!("unknown: {reason}")),
+        CommandResult::ReadUnanswered { reason } => {
+            print_stderr(format_args!("no answer: {reason}"))
         }
     }
     Ok(ExitCode::from(result.keyword_and_exit_code().1))
