@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::real::Machine;
-use host::{Addr, Host, Member, Members};
+use host::{Addr, Member, Members};
 use store::client::{Client, REASON_NO_REPLY};
 
 use super::args::{ClientCommand, ClientOptions, ValueArgs};
@@ -90,13 +90,7 @@ fn run_operation<T: Future<Output = CommandResult> + Send + 'static>(
             discover_addresses(&machine, &members, &statuses, within.min(DISCOVERY_TIMEOUT));
         members = merge_discovered_members(&members, &statuses, &others);
     }
-    let (tx, rx) = mpsc::channel();
-    let host = machine.host();
-    let operation =
-        perform(Client::new(host.clone(), members.clone(), random_client_id(&host)), within);
-    host.thread("main").spawn("ask", async move {
-        let _ = tx.send(operation.await);
-    });
+    let rx = spawn_with_client(&machine, &members, "ask", |client| perform(client, within));
     let result = rx.recv().map_err(|_| client_panic_failure(&machine))?;
     let code = output::print_result(command, &result, options.format)?;
     if result.failure_reason() == Some(REASON_NO_REPLY) {
@@ -123,19 +117,14 @@ fn query_statuses(
     members: &Members,
     within: Duration,
 ) -> Result<Vec<StatusResult>, CliError> {
-    let host = machine.host();
     let query_one = |at: usize| {
-        let (tx, rx) = mpsc::channel();
-        let mut client = Client::new(host.clone(), members.clone(), random_client_id(&host));
         let addr = members.all[at].client_addr.clone();
-        host.thread("main").spawn("status", async move {
-            let statuses = client.status_at(at, within).await;
-            let _ = tx.send(statuses.map_err(|why| match why.to_string() {
+        spawn_with_client(machine, members, "status", move |mut client| async move {
+            client.status_at(at, within).await.map_err(|why| match why.to_string() {
                 text if text.contains(&addr.0) => text,
                 text => format!("{addr}: {text}"),
-            }));
-        });
-        rx
+            })
+        })
     };
     let receivers: Vec<mpsc::Receiver<StatusResult>> =
         (0..members.all.len()).map(query_one).collect();
@@ -153,11 +142,8 @@ fn discover_addresses(
     within: Duration,
 ) -> Vec<(u64, Addr)> {
     let Some(at) = statuses.iter().position(Result::is_ok) else { return Vec::new() };
-    let host = machine.host();
-    let (tx, rx) = mpsc::channel();
-    let mut client = Client::new(host.clone(), members.clone(), random_client_id(&host));
-    host.thread("main").spawn("addresses", async move {
-        let _ = tx.send(client.fetch_addresses_from(at, within).await);
+    let rx = spawn_with_client(machine, members, "addresses", move |mut client| async move {
+        client.fetch_addresses_from(at, within).await
     });
     let mut all = rx.recv().ok().and_then(Result::ok).unwrap_or_default();
     all.retain(|(_, addr)| !file::is_wildcard(addr));
@@ -190,9 +176,21 @@ fn merge_discovered_members(
     Members { me: 0, all }
 }
 
-/// Returns a random 64-bit client id.
-fn random_client_id(host: &Host) -> u64 {
-    host.rng("client", 0).bits()
+/// Runs `perform` in a task, on a new client with a random id. Returns the receiver of its result.
+fn spawn_with_client<T: Future<Output: Send + 'static> + Send + 'static>(
+    machine: &Machine,
+    members: &Members,
+    task_name: &'static str,
+    perform: impl FnOnce(Client) -> T,
+) -> mpsc::Receiver<T::Output> {
+    let host = machine.host();
+    let operation =
+        perform(Client::new(host.clone(), members.clone(), host.rng("client", 0).bits()));
+    let (tx, rx) = mpsc::channel();
+    host.thread("main").spawn(task_name, async move {
+        let _ = tx.send(operation.await);
+    });
+    rx
 }
 
 fn read_value_argument(value: ValueArgs) -> Result<Bytes, CliError> {
