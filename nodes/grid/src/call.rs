@@ -83,31 +83,25 @@ impl RaftGroupClient {
         local_raft: Option<Raft>,
     ) -> RaftGroupClient {
         let retry_timeout = config.retry_timeout;
-        let delay = config.retry_delay;
         let timeout = AdaptiveTimeout::new(config.response_timeout, retry_timeout, host.now());
         let next_peer = if replica_ids.contains(&me) { me } else { replica_ids[0] };
-        let unresponsive_peers = BTreeSet::new();
-        let warned_unavailable = false;
-        let failover_count = 0;
         let state = Mutex::new(RaftGroupClientState {
             timeout,
             next_peer,
-            unresponsive_peers,
-            warned_unavailable,
-            failover_count,
+            unresponsive_peers: BTreeSet::new(),
+            warned_unavailable: false,
+            failover_count: 0,
         });
-        let host = host.clone();
-        let connection_pool = pool.clone();
         RaftGroupClient {
-            host,
+            host: host.clone(),
             me,
             group,
             local_raft,
             replica_ids,
-            connection_pool,
+            connection_pool: pool.clone(),
             state,
             retry_timeout,
-            retry_delay: delay,
+            retry_delay: config.retry_delay,
         }
     }
 

@@ -102,17 +102,13 @@ impl Checkpointer {
         interval: Duration,
         raft_log_dirs: Vec<Host>,
     ) -> Arc<Checkpointer> {
-        let page_memory = memory.clone();
-        let applied_indices = applied.clone();
-        let unmerged_deltas = Mutex::default();
-        let arrived = Notify::new();
         Arc::new(Checkpointer {
-            page_memory,
-            applied_indices,
+            page_memory: memory.clone(),
+            applied_indices: applied.clone(),
             interval,
             raft_log_dirs,
-            unmerged_deltas,
-            new_delta_notify: arrived,
+            unmerged_deltas: Mutex::default(),
+            new_delta_notify: Notify::new(),
         })
     }
 

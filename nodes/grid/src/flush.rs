@@ -32,16 +32,12 @@ pub(crate) struct SharedLogBuffer {
 
 impl SharedLogBuffer {
     pub(crate) fn new(host: &Host, config: &Config) -> Arc<SharedLogBuffer> {
-        let flush_threshold_bytes = config.log_buffer.0;
-        let compression_ratio = config.log_compressed;
-        let buffered_bytes = AtomicU64::new(0);
-        let flushed = AtomicU64::new(0);
         Arc::new(SharedLogBuffer {
             host: host.clone(),
-            flush_threshold_bytes,
-            compression_ratio,
-            buffered_bytes,
-            flush_count: flushed,
+            flush_threshold_bytes: config.log_buffer.0,
+            compression_ratio: config.log_compressed,
+            buffered_bytes: AtomicU64::new(0),
+            flush_count: AtomicU64::new(0),
         })
     }
 

@@ -54,20 +54,14 @@ pub(crate) struct PageCache {
 impl PageCache {
     /// Creates an empty region of `capacity` pages.
     pub(crate) fn new(capacity: u32, files: usize) -> PageCache {
-        let frames = Vec::new();
-        let clock_hand = 0;
-        let dirty_count = 0;
-        let checkpoint_buffer_pages = 0;
-        let contents = (0..files).map(|_| FilePageContents::default()).collect();
-        let page_flags = vec![Vec::new(); files];
         PageCache {
             capacity_pages: capacity,
-            page_flags,
-            contents,
-            frames,
-            clock_hand,
-            dirty_count,
-            checkpoint_buffer_pages,
+            page_flags: vec![Vec::new(); files],
+            contents: (0..files).map(|_| FilePageContents::default()).collect(),
+            frames: Vec::new(),
+            clock_hand: 0,
+            dirty_count: 0,
+            checkpoint_buffer_pages: 0,
         }
     }
 

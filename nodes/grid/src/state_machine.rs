@@ -143,12 +143,7 @@ impl LocalPartition {
             .partition_numbers
             .binary_search(&number)
             .expect("the partition is stored on this node");
-        let page_memory = memory.clone();
-        let applied_indices = applied.clone();
-        let log_buffer = log.clone();
-        let table = Mutex::default();
-        let checkpoint_index_at_boot = applied_indices.get(number);
-        let is_injected = |name| page_memory.host.is_bug_enabled(InjectedBug(name));
+        let is_injected = |name| memory.host.is_bug_enabled(InjectedBug(name));
         let bugs = InjectedBugs {
             drop_batch_in_checkpoint: is_injected("batch_lost_at_checkpoint"),
             duplicate_index_entries: is_injected("entries_made_again"),
@@ -156,11 +151,11 @@ impl LocalPartition {
         LocalPartition {
             number,
             file_index,
-            table,
-            page_memory,
-            applied_indices,
-            log_buffer,
-            checkpoint_index_at_boot,
+            table: Mutex::default(),
+            page_memory: memory.clone(),
+            applied_indices: applied.clone(),
+            log_buffer: log.clone(),
+            checkpoint_index_at_boot: applied.get(number),
             apply_thread,
             bugs,
         }
@@ -188,13 +183,11 @@ impl LocalPartition {
 
     /// Creates the state machine for the partition's Raft group.
     pub(crate) fn new_state_machine(self: &Arc<Self>) -> PartitionStateMachine {
-        let partition = self.clone();
-        let pending_updates = Vec::new();
         PartitionStateMachine {
-            partition,
+            partition: self.clone(),
             lease_token: 0,
             unindexed_rows: None,
-            pending_updates,
+            pending_updates: Vec::new(),
             pending_command_bytes: 0,
             applied_index: 0,
         }

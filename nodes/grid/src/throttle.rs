@@ -56,15 +56,13 @@ impl CheckpointProgress {
     /// Starts tracking a checkpoint of `pages` pages. `ratio` is the fraction of memory that was
     /// dirty.
     pub(crate) fn new(started_at: Mono, pages: u32, ratio: f64) -> CheckpointProgress {
-        let initial_allowed_dirty_ratio = ratio.max(0.5);
-        let write_weight = DEFAULT_PAGE_WRITE_SHARE;
         CheckpointProgress {
             started_at,
             total_pages: pages,
             written_pages: 0,
             synced_pages: 0,
-            initial_allowed_dirty_ratio,
-            write_weight,
+            initial_allowed_dirty_ratio: ratio.max(0.5),
+            write_weight: DEFAULT_PAGE_WRITE_SHARE,
         }
     }
 
@@ -103,15 +101,13 @@ pub(crate) struct WriteThrottle {
 
 impl WriteThrottle {
     pub(crate) fn new(rule: Throttling) -> WriteThrottle {
-        let window = Mono(0);
-        let write_time_fraction = DEFAULT_PAGE_WRITE_SHARE;
         WriteThrottle {
             policy: rule,
-            window_start: window,
+            window_start: Mono(0),
             dirtied_in_window: 0,
             dirtied_per_sec: 0.0,
             backoff_page_streak: 0,
-            write_time_fraction,
+            write_time_fraction: DEFAULT_PAGE_WRITE_SHARE,
             checkpoint_pages_per_sec: 0.0,
         }
     }

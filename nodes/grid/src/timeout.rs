@@ -30,15 +30,13 @@ pub(crate) struct AdaptiveTimeout {
 
 impl AdaptiveTimeout {
     pub(crate) fn new(min: Duration, max: Duration, now: Mono) -> AdaptiveTimeout {
-        let latencies = Vec::new();
-        let sample_count = 0;
         AdaptiveTimeout {
             min,
             max: max.max(min),
             current: min,
             last_decay: now,
-            latencies,
-            sample_count,
+            latencies: Vec::new(),
+            sample_count: 0,
         }
     }
 
