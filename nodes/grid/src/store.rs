@@ -302,33 +302,26 @@ impl PartitionRowStore {
         }
     }
 
-    /// Counts the rows and index entries that are not on their expected pages. Returns 0 unless
-    /// pages are materialised.
-    fn count_all_misplaced(&self, contents: &FilePageContents) -> u64 {
-        if !contents.is_materialised() {
-            return 0;
-        }
-        let rows = || {
-            self.row_numbers_by_batch
-                .iter()
-                .flat_map(Rows::iter)
-                .take(self.row_pages.entry_count as usize)
-        };
-        let per_tree = |tree: Option<&BTreeModel>, key: fn(u64) -> u32| {
-            let Some(tree) = tree else { return 0 };
+    /// Counts the missing or extra entries of `tree`, if it exists. If pages are materialised, also
+    /// counts the entries that are not on their expected pages.
+    fn count_tree_errors(
+        &self,
+        tree: Option<&BTreeModel>,
+        key: impl Fn(u64) -> u32,
+        contents: &FilePageContents,
+    ) -> u64 {
+        let Some(tree) = tree else { return 0 };
+        // Rows that were added but not yet placed have no entries.
+        let placed = self.row_pages.entry_count as usize;
+        let rows = || self.row_numbers_by_batch.iter().flat_map(Rows::iter).take(placed);
+        let mut errors = tree.count_missing_or_extra(rows().map(&key));
+        if contents.is_materialised() {
             let entry = |row| (tree.leaf_page_for(key(row)), key(row), row);
             let expected: BTreeSet<(u32, u32, u64)> = rows().map(entry).collect();
-            contents.count_mismatched_entries(
-                tree.leaf_page_numbers(),
-                tree.entry_bytes(),
-                &expected,
-            )
-        };
-        let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
-        self.count_misplaced_rows(contents)
-            + per_tree(self.version_tree.as_ref(), rows::version_tree_key)
-            + per_tree(self.key_index.as_ref(), rows::key_hash)
-            + per_tree(column, rows::indexed_column_value)
+            let pages = tree.leaf_page_numbers();
+            errors += contents.count_mismatched_entries(pages, tree.entry_bytes(), &expected);
+        }
+        errors
     }
 
     /// Counts the rows whose bytes are not at the expected offset of their page.
@@ -356,23 +349,15 @@ impl PartitionRowStore {
     pub(crate) fn count_content_errors(&self, contents: &FilePageContents) -> u64 {
         let bodies = self.row_numbers_by_batch.iter().zip(&self.batch_bodies);
         let corrupt: u64 = bodies.map(|(rows, body)| rows.count_corrupt(body)).sum();
-        // Rows that were added but not yet placed have no entries.
-        let placed = self.row_pages.entry_count as usize;
-        let rows = || self.row_numbers_by_batch.iter().flat_map(Rows::iter).take(placed);
-        let keys = self.key_index.as_ref();
-        let versions = self.version_tree.as_ref();
-        let keys = keys.map_or(0, |keys| keys.count_missing_or_extra(rows().map(rows::key_hash)));
-        let versions = versions
-            .map_or(0, |all| all.count_missing_or_extra(rows().map(rows::version_tree_key)));
+        let misplaced =
+            if contents.is_materialised() { self.count_misplaced_rows(contents) } else { 0 };
         // An index that is still being built cannot be verified.
         let column = self.secondary_index.as_ref().filter(|_| self.index_build.is_none());
         corrupt
-            + self.count_all_misplaced(contents)
-            + keys
-            + versions
-            + column.map_or(0, |column| {
-                column.count_missing_or_extra(rows().map(rows::indexed_column_value))
-            })
+            + misplaced
+            + self.count_tree_errors(self.version_tree.as_ref(), rows::version_tree_key, contents)
+            + self.count_tree_errors(self.key_index.as_ref(), rows::key_hash, contents)
+            + self.count_tree_errors(column, rows::indexed_column_value, contents)
     }
 }
 
