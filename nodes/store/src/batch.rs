@@ -13,7 +13,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Clock, Host, Mutex, Thread, Work};
@@ -59,16 +58,6 @@ pub(crate) struct WriteProposer {
     batch_queue: Option<UnboundedSender<ClientWrite>>,
 }
 
-/// The limits of the batching loop.
-#[derive(Clone, Copy, Debug)]
-struct BatchLimits {
-    max_commands: usize,
-    max_bytes: u64,
-    linger: Duration,
-    max_batches_in_flight: usize,
-    replicate_timeout: Duration,
-}
-
 impl WriteProposer {
     /// Creates the write path. If writes are batched, also returns the batching loop, which the
     /// caller must spawn on `thread`.
@@ -79,35 +68,21 @@ impl WriteProposer {
         settings: &StoreSettings,
         (table, peer_count): (&SharedTable, u64),
     ) -> (WriteProposer, Option<impl Future<Output = ()> + Send + 'static>) {
-        let host = host.clone();
-        let thread = thread.clone();
-        let raft = raft.clone();
-        let encoding = settings.encoding;
-        let table = table.clone();
-        let acks_before_apply = InjectedBugs::of(&host).batch_acked_before_applied;
-        let batch_queue = None;
         let mut proposer = WriteProposer {
-            host,
-            thread,
-            raft,
-            encoding,
-            table,
-            acks_before_apply,
+            host: host.clone(),
+            thread: thread.clone(),
+            raft: raft.clone(),
+            encoding: settings.encoding,
+            table: table.clone(),
+            acks_before_apply: InjectedBugs::of(host).batch_acked_before_applied,
             peer_count,
-            batch_queue,
+            batch_queue: None,
         };
         if settings.writes == config::ProposalMode::Direct {
             return (proposer, None);
         }
-        let limits = BatchLimits {
-            max_commands: settings.batch_count as usize,
-            max_bytes: settings.batch_bytes.0,
-            linger: settings.batch_linger,
-            max_batches_in_flight: settings.batches_in_flight as usize,
-            replicate_timeout: settings.replicate_timeout,
-        };
         let (queue, receiver) = unbounded_channel();
-        let batching = batch_loop(proposer.clone(), limits, receiver);
+        let batching = batch_loop(proposer.clone(), settings.clone(), receiver);
         proposer.batch_queue = Some(queue);
         (proposer, Some(batching))
     }
@@ -174,22 +149,23 @@ impl WriteProposer {
 /// Proposes batches of queued writes until the queue is closed.
 async fn batch_loop(
     proposer: WriteProposer,
-    limits: BatchLimits,
+    settings: StoreSettings,
     mut receiver: UnboundedReceiver<ClientWrite>,
 ) {
-    let slots = Arc::new(Semaphore::new(limits.max_batches_in_flight));
+    let slots = Arc::new(Semaphore::new(settings.batches_in_flight as usize));
     let mut left_over = None;
     loop {
         let Ok(slot) = slots.clone().acquire_owned().await else { return };
         let clock = proposer.host.clock();
-        let Some(batch) = collect_batch(&clock, limits, &mut receiver, &mut left_over).await else {
+        let Some(batch) = collect_batch(&clock, &settings, &mut receiver, &mut left_over).await
+        else {
             return;
         };
         let commands = batch.len() as u64;
         let bytes = batch.iter().map(|write| write.value.len() as u64).sum();
         proposer.host.emit(StoreEvent::Batched { commands, bytes });
         let pending = Arc::new(InFlightBatch::new(&batch));
-        let until = clock.now() + limits.replicate_timeout;
+        let until = clock.now() + settings.replicate_timeout;
         for (at, write) in batch.into_iter().enumerate() {
             proposer.charge_encoding_cpu(&write).await;
             let handle = pending.clone();
@@ -220,7 +196,7 @@ async fn batch_loop(
 /// put in `left_over` for the following batch.
 async fn collect_batch(
     clock: &Clock,
-    limits: BatchLimits,
+    settings: &StoreSettings,
     receiver: &mut UnboundedReceiver<ClientWrite>,
     left_over: &mut Option<ClientWrite>,
 ) -> Option<Vec<ClientWrite>> {
@@ -228,17 +204,17 @@ async fn collect_batch(
         Some(first) => first,
         None => receiver.recv().await?,
     };
-    let until = clock.now() + limits.linger;
+    let until = clock.now() + settings.batch_linger;
     let mut bytes = first.value.len() as u64;
     let mut batch = vec![first];
-    while batch.len() < limits.max_commands && bytes < limits.max_bytes {
+    while batch.len() < settings.batch_count as usize && bytes < settings.batch_bytes.0 {
         let next = match receiver.try_recv() {
             Ok(next) => Some(next),
             Err(_) => clock.timeout(until.since(clock.now()), receiver.recv()).await.flatten(),
         };
         let Some(next) = next else { break };
         bytes += next.value.len() as u64;
-        if bytes > limits.max_bytes {
+        if bytes > settings.batch_bytes.0 {
             *left_over = Some(next);
             break;
         }
