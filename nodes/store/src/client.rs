@@ -182,9 +182,8 @@ impl Client {
         if key.len() > MAX_KEY_LEN {
             return GetResult::Missing;
         }
-        let request = Request::Get { key: Bytes::copy_from_slice(key) };
-        let timeouts = self.requester.timeouts_from_now(within);
-        let result = self.requester.send_with_retries(&request, timeouts).await;
+        let result =
+            self.send_request(Request::Get { key: Bytes::copy_from_slice(key) }, within).await;
         match result.definite_reply {
             Some(Reply::Value { version, client_id: client, op_id: op, value }) => {
                 GetResult::Value { version, client, op, value }
@@ -209,15 +208,9 @@ impl Client {
             return RangeResult::Fail(REASON_KEY_TOO_LONG);
         }
         let start_key = Bytes::copy_from_slice(from);
-        let to = Bytes::copy_from_slice(to);
-        let timeouts = self.requester.timeouts_from_now(within);
-        let result = self
-            .requester
-            .send_with_retries(
-                &Request::Range { start_key, end_key: to, max_items: limit },
-                timeouts,
-            )
-            .await;
+        let end_key = Bytes::copy_from_slice(to);
+        let request = Request::Range { start_key, end_key, max_items: limit };
+        let result = self.send_request(request, within).await;
         match result.definite_reply {
             Some(Reply::RangeItems { items, has_more: more }) => RangeResult::Items { items, more },
             Some(Reply::Rejected { reason: rule }) => RangeResult::Fail(rule.message()),
@@ -278,16 +271,12 @@ impl Client {
     /// Transfers leadership to the member `to`. Also succeeds if `to` is already the leader, or if
     /// a different member became leader meanwhile.
     pub async fn transfer_leadership(&mut self, to: u64, within: Duration) -> Outcome {
-        let timeouts = self.requester.timeouts_from_now(within);
-        command_outcome(
-            self.requester.send_with_retries(&Request::TransferLeadership { to }, timeouts).await,
-        )
+        command_outcome(self.send_request(Request::TransferLeadership { to }, within).await)
     }
 
     /// Fetches the cluster's membership from the leader.
     pub async fn members(&mut self, within: Duration) -> Result<Membership, &'static str> {
-        let timeouts = self.requester.timeouts_from_now(within);
-        let result = self.requester.send_with_retries(&Request::GetMembership, timeouts).await;
+        let result = self.send_request(Request::GetMembership, within).await;
         match result.definite_reply {
             Some(Reply::Membership(members)) => Ok(members),
             Some(_) => Err("unexpected reply from the node"),
@@ -305,10 +294,13 @@ impl Client {
         if target.voters.len().max(target.learners.len()) > MAX_MEMBER_IDS {
             return Outcome::Fail("too many members");
         }
+        command_outcome(self.send_request(Request::ChangeMembership(target), within).await)
+    }
+
+    /// Sends a request that needs no session, and retries it for `within`.
+    async fn send_request(&mut self, request: Request, within: Duration) -> RequestResult {
         let timeouts = self.requester.timeouts_from_now(within);
-        command_outcome(
-            self.requester.send_with_retries(&Request::ChangeMembership(target), timeouts).await,
-        )
+        self.requester.send_with_retries(&request, timeouts).await
     }
 
     async fn send_command(

@@ -10,6 +10,7 @@
 use std::io;
 use std::time::Duration;
 
+use host::unit::nanos;
 use host::{DeliveryMode, Host, IoClass, Members, Mono, Receiver, Sender};
 
 use crate::wire::{Reply, Request, decode_reply, encode_request};
@@ -137,8 +138,6 @@ impl RetryingRequester {
     pub(crate) fn new(host: Host, members: Members, client_id: u64) -> RetryingRequester {
         assert!(!members.all.is_empty(), "a client needs at least one member");
         let target_index = (client_id % members.all.len() as u64) as usize;
-        let policy_fn = None;
-        let policy = RetryPolicy::default();
         RetryingRequester {
             host,
             members,
@@ -147,8 +146,8 @@ impl RetryingRequester {
             connection: None,
             last_request_id: 0,
             consecutive_failures: 0,
-            policy_fn,
-            policy,
+            policy_fn: None,
+            policy: RetryPolicy::default(),
         }
     }
 
@@ -242,21 +241,19 @@ impl RetryingRequester {
     }
 
     async fn back_off(&mut self, timeouts: OperationTimeouts) {
-        if self.policy.pauses == Backoff::None {
-            self.consecutive_failures += 1;
-            let clock = self.host.clock();
-            return clock
-                .sleep_until(timeouts.deadline.min(clock.now() + DELAY_WITHOUT_BACKOFF))
-                .await;
-        }
-        let backoff = (INITIAL_BACKOFF * (1 << self.consecutive_failures.min(3))).min(MAX_BACKOFF);
+        let pause = match self.policy.pauses {
+            Backoff::None => DELAY_WITHOUT_BACKOFF,
+            Backoff::Growing => {
+                let backoff =
+                    (INITIAL_BACKOFF * (1 << self.consecutive_failures.min(3))).min(MAX_BACKOFF);
+                let key = self.client_id << 32 | self.last_request_id;
+                let mut rng = self.host.rng("client_pause", key);
+                Duration::from_nanos(rng.between(nanos(backoff / 2), nanos(backoff * 3 / 2)))
+            }
+        };
         self.consecutive_failures += 1;
-        let shortest = backoff / 2;
-        let longest = backoff * 3 / 2;
-        let mut rng = self.host.rng("client_pause", self.client_id << 32 | self.last_request_id);
-        let ns = rng.between(shortest.as_nanos() as u64, longest.as_nanos() as u64);
         let clock = self.host.clock();
-        clock.sleep_until(timeouts.deadline.min(clock.now() + Duration::from_nanos(ns))).await;
+        clock.sleep_until(timeouts.deadline.min(clock.now() + pause)).await;
     }
 
     fn time_left(&self, timeouts: OperationTimeouts) -> Duration {
