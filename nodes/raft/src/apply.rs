@@ -144,19 +144,15 @@ impl ReplicaState {
         conf_state: ConfState,
         next_snapshot_index: u64,
     ) -> ReplicaState {
-        let is_snapshotting = false;
-        let is_writing_snapshot = false;
-        let snapshot_files = Vec::new();
-        let restore_memory = None;
         ReplicaState {
             state_machine,
             applied_position,
             conf_state,
-            is_snapshotting,
-            is_writing_snapshot,
+            is_snapshotting: false,
+            is_writing_snapshot: false,
             next_snapshot_index,
-            snapshot_files,
-            restore_memory,
+            snapshot_files: Vec::new(),
+            restore_memory: None,
         }
     }
 

@@ -34,18 +34,14 @@ struct BufferMemoryState {
 impl BufferMemoryModel {
     /// Creates pooled or fresh buffers, depending on the settings.
     pub(crate) fn new(host: &Host, settings: &StoreSettings) -> BufferMemoryModel {
-        let pooled_buffer_bytes = AtomicU64::new(0);
-        let pooled_reservation = Mutex::new(None);
-        let host_memory = host.memory();
-        let allocates_per_use = settings.buffers == config::BufferAllocation::Fresh;
         let bytes_per_text_byte =
             if settings.strings == config::StringEncoding::Utf16 { 2 } else { 1 };
         BufferMemoryModel(Arc::new(BufferMemoryState {
-            host_memory,
-            allocates_per_use,
+            host_memory: host.memory(),
+            allocates_per_use: settings.buffers == config::BufferAllocation::Fresh,
             bytes_per_text_byte,
-            pooled_buffer_bytes,
-            pooled_reservation,
+            pooled_buffer_bytes: AtomicU64::new(0),
+            pooled_reservation: Mutex::new(None),
         }))
     }
 

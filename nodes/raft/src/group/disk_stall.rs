@@ -60,12 +60,7 @@ impl DiskStallDetector {
         // A running leader checks at least once per heartbeat interval.
         let was_paused = now.since(lag.last_checked) > heartbeat * 2;
         if lag.persisted_index != persisted || was_paused {
-            *lag = OngoingStall {
-                persisted_index: persisted,
-                stalled_since: now,
-                last_checked: now,
-                leader_transfer_started: false,
-            };
+            *lag = fresh;
         }
         lag.last_checked = now;
         (now.since(lag.stalled_since) >= self.timeout).then_some(*lag)

@@ -244,8 +244,6 @@ impl<'a> SnapshotStreamVerifier<'a> {
         announced_conf: &'a ConfState,
         announced_len: u64,
     ) -> SnapshotStreamVerifier<'a> {
-        let front = Vec::new();
-        let image_hasher = crc32fast::Hasher::new();
         SnapshotStreamVerifier {
             group,
             announced_position,
@@ -253,9 +251,9 @@ impl<'a> SnapshotStreamVerifier<'a> {
             announced_len,
             section_start_offset: 0,
             expected_base_index: 0,
-            header_buffer: front,
+            header_buffer: Vec::new(),
             section_header: None,
-            image_hasher,
+            image_hasher: crc32fast::Hasher::new(),
             image_bytes_left: 0,
         }
     }
