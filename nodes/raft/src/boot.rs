@@ -59,11 +59,7 @@ pub async fn start(
 ) -> io::Result<Raft> {
     let (driver, listener) = recover_driver(host, config, members, groups, machines).await?;
     let shared = driver.shared.clone();
-    let accept = driver.acceptor.clone();
-    let thread = host.thread(config.raft_thread.0);
-    spawn_driver_tasks(host, config, driver, |tasks| {
-        tasks.push(thread.spawn("raft_accept", accept::accept_loop(accept, listener)));
-    });
+    spawn_driver_tasks(host, config, driver, listener);
     Ok(Raft::new(shared))
 }
 
@@ -213,12 +209,7 @@ fn build_acceptor(
 }
 
 /// Starts every task on its thread.
-fn spawn_driver_tasks(
-    host: &Host,
-    config: &Config,
-    mut driver: Driver,
-    spawn_extra: impl FnOnce(&mut Vec<host::Task>),
-) {
+fn spawn_driver_tasks(host: &Host, config: &Config, mut driver: Driver, listener: Listener) {
     let raft_thread = host.thread(config.raft_thread.0);
     let wal_thread = host.thread(config.wal_thread.0);
     let apply_thread = host.thread(config.apply_thread.0);
@@ -278,7 +269,8 @@ fn spawn_driver_tasks(
         stopping.stopping().await;
         let _ = inbox.push(DriverInput::Stop);
     }));
-    spawn_extra(&mut driver.background_tasks);
+    let accepting = accept::accept_loop(driver.acceptor.clone(), listener);
+    driver.background_tasks.push(raft_thread.spawn("raft_accept", accepting));
     drop(raft_thread.spawn("raft_loop", driver.run()));
 }
 
