@@ -11,7 +11,7 @@ use host::{Host, Mono};
 use raft::eraftpb::{Message, MessageType};
 use raft::{CAMPAIGN_TRANSFER, StateRole};
 
-use super::{RaftGroup, ReadResponder};
+use super::{RaftGroup, ReadResponder, is_vote_request};
 use crate::ProposeError;
 use crate::event::RaftEvent;
 use crate::internal::RaftAudit;
@@ -105,9 +105,9 @@ impl RaftGroup {
         }
         let timeout = self.config.election_timeout.max;
         let is_expired = |since: Mono| now.since(since) > timeout;
-        while self.unconfirmed_reads.front().is_some_and(|(_, since, _)| is_expired(*since)) {
-            let (_, _, replies) =
-                self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
+        while let Some((_, _, replies)) =
+            self.unconfirmed_reads.pop_front_if(|(_, since, _)| is_expired(*since))
+        {
             replies.into_iter().for_each(|reply| reply.respond(Err(ProposeError::Dropped)));
         }
         if is_expired(self.new_reads_since) {
@@ -121,9 +121,9 @@ impl RaftGroup {
         let Ok(number) = context.try_into().map(u64::from_le_bytes) else { return };
         self.resolved_read_request_id = self.resolved_read_request_id.max(number);
         let number = if self.injected_bugs.read_confirmed_by_old_reply { u64::MAX } else { number };
-        while self.unconfirmed_reads.front().is_some_and(|(n, ..)| *n <= number) {
-            let (_, since, replies) =
-                self.unconfirmed_reads.pop_front().expect("checked by the loop condition");
+        while let Some((_, since, replies)) =
+            self.unconfirmed_reads.pop_front_if(|(n, ..)| *n <= number)
+        {
             self.report_confirmed_reads(host, index, since);
             self.confirmed_reads.extend(replies.into_iter().map(|r: ReadResponder| (index, r)));
         }
@@ -269,9 +269,8 @@ impl RaftGroup {
     /// lease promise. Campaigns for a leadership transfer are exempt, as are requests from earlier
     /// terms, which cannot win.
     pub(super) fn promise_forbids_vote(&self, now: Mono, message: &Message) -> bool {
-        use MessageType::{MsgRequestPreVote, MsgRequestVote};
         let Some(promise) = self.lease_promise else { return false };
-        matches!(message.get_msg_type(), MsgRequestVote | MsgRequestPreVote)
+        is_vote_request(message)
             && !self.is_leader()
             && message.term >= self.raw_node.raft.term
             && message.context != CAMPAIGN_TRANSFER

@@ -40,12 +40,10 @@ impl RaftGroup {
             MsgRequestVoteResponse => None,
             _ => return None,
         };
-        let elapsed_ticks = raft.election_elapsed;
-        let role = raft.state;
         Some(SavedElectionTimer {
-            elapsed_ticks,
+            elapsed_ticks: raft.election_elapsed,
             timeout_ticks: self.election_timeout_ticks,
-            role,
+            role: raft.state,
             vote_request_from_and_term,
         })
     }
@@ -53,23 +51,16 @@ impl RaftGroup {
     /// Restores the saved timer, unless the node granted the vote, became a candidate or became the
     /// leader.
     pub(super) fn restore_election_timer(&mut self, timer: Option<SavedElectionTimer>) {
-        let Some(SavedElectionTimer {
-            elapsed_ticks,
-            timeout_ticks,
-            role,
-            vote_request_from_and_term,
-        }) = timer
-        else {
-            return;
-        };
+        let Some(timer) = timer else { return };
         let raft = &mut self.raw_node.raft;
-        let granted = vote_request_from_and_term == Some((raft.vote, raft.term));
-        let became_candidate = raft.state == StateRole::Candidate && role != StateRole::Candidate;
+        let granted = timer.vote_request_from_and_term == Some((raft.vote, raft.term));
+        let became_candidate =
+            raft.state == StateRole::Candidate && timer.role != StateRole::Candidate;
         if granted || became_candidate || raft.state == StateRole::Leader {
             return;
         }
-        self.election_timeout_ticks = timeout_ticks;
-        raft.election_elapsed = elapsed_ticks;
-        raft.set_randomized_election_timeout(timeout_ticks);
+        self.election_timeout_ticks = timer.timeout_ticks;
+        raft.election_elapsed = timer.elapsed_ticks;
+        raft.set_randomized_election_timeout(timer.timeout_ticks);
     }
 }
