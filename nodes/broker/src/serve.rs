@@ -215,9 +215,9 @@ async fn dispatch_request(
     }
     /// Handles a request that only the controller can serve.
     macro_rules! controller_call {
-        ($request:ident $response:ident $body:expr) => {
-            match control.serve_as_controller(ControllerRequest::$request($body)).await {
-                ControllerResponse::$response(body) => respond!(body),
+        ($kind:ident $body:expr) => {
+            match control.serve_as_controller(ControllerRequest::$kind($body)).await {
+                ControllerResponse::$kind(body) => respond!(body),
                 _ => Err(io::ErrorKind::InvalidData.into()),
             }
         };
@@ -267,11 +267,11 @@ async fn dispatch_request(
         Kind::Metadata(body) => respond!(control.handle_metadata(body, version).await),
         Kind::CreateTopics(body) => respond!(control.create_topics(body).await),
         Kind::InitProducerId(body) => respond!(control.init_producer_id(body).await),
-        Kind::AlterPartition(body) => controller_call!(AlterPartition AlterPartition body),
-        Kind::BrokerRegistration(body) => controller_call!(Register Register body),
-        Kind::BrokerHeartbeat(body) => controller_call!(Heartbeat Heartbeat body),
+        Kind::AlterPartition(body) => controller_call!(AlterPartition body),
+        Kind::BrokerRegistration(body) => controller_call!(Register body),
+        Kind::BrokerHeartbeat(body) => controller_call!(Heartbeat body),
         Kind::AllocateProducerIds(body) => {
-            controller_call!(AllocateProducerIds AllocateProducerIds body)
+            controller_call!(AllocateProducerIds body)
         }
         // Produce is handled in `begin_handling_request`.
         Kind::Produce(_) => Err(io::ErrorKind::InvalidInput.into()),

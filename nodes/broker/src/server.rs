@@ -24,8 +24,8 @@ use crate::channel::BrokerChannel;
 use crate::config::{BrokerSettings, UncleanStopPolicy};
 use crate::connection::{self, ResponseQueue};
 use crate::control::{
-    self, ControlPlane, ControllerRequest, ControllerResponse, ControllerResponseFuture,
-    ControllerTransport, MetadataImage,
+    self, ControlPlane, ControllerRequest, ControllerResponseFuture, ControllerTransport,
+    MetadataImage,
 };
 use crate::event::BrokerEvent;
 use crate::groups::GroupCoordinator;
@@ -390,7 +390,7 @@ impl ControllerTransport for PeerConnections {
                         }
                     }
                 };
-                call_controller(&channel, request).await
+                request.call(&channel).await
             };
             match host.clock().timeout(within, call).await {
                 Some(response) => response,
@@ -402,38 +402,6 @@ impl ControllerTransport for PeerConnections {
             }
         })
     }
-}
-
-async fn call_controller(
-    channel: &BrokerChannel,
-    request: ControllerRequest,
-) -> io::Result<ControllerResponse> {
-    Ok(match request {
-        ControllerRequest::Register(body) => {
-            ControllerResponse::Register(channel.call(2, &body).await?)
-        }
-        ControllerRequest::Heartbeat(body) => {
-            ControllerResponse::Heartbeat(channel.call(0, &body).await?)
-        }
-        ControllerRequest::AlterPartition(body) => {
-            ControllerResponse::AlterPartition(channel.call(2, &body).await?)
-        }
-        ControllerRequest::AllocateProducerIds(body) => {
-            ControllerResponse::AllocateProducerIds(channel.call(0, &body).await?)
-        }
-        ControllerRequest::CreateTopics(body) => {
-            ControllerResponse::CreateTopics(channel.call(4, &body).await?)
-        }
-        ControllerRequest::DeleteTopics(body) => {
-            ControllerResponse::DeleteTopics(channel.call(5, &body).await?)
-        }
-        ControllerRequest::CreatePartitions(body) => {
-            ControllerResponse::CreatePartitions(channel.call(3, &body).await?)
-        }
-        ControllerRequest::AlterConfigs(body) => {
-            ControllerResponse::AlterConfigs(channel.call(1, &body).await?)
-        }
-    })
 }
 
 #[cfg(test)]

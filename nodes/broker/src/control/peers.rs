@@ -15,40 +15,72 @@ use std::time::Duration;
 use host::Addr;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
-    AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    BrokerRegistrationRequest, BrokerRegistrationResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    AllocateProducerIdsRequest, AlterPartitionRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest,
 };
+use kafka_protocol::protocol::Request;
+
+use super::ControlPlane;
+use crate::channel::BrokerChannel;
 
 /// The tagged field of an AlterPartition partition that holds a high watermark, big-endian.
 pub(crate) const WATERMARK_TAG: i32 = 1000;
 
-/// A request that only the controller can serve.
-#[derive(Clone, Debug)]
-pub(crate) enum ControllerRequest {
-    Register(BrokerRegistrationRequest),
-    Heartbeat(BrokerHeartbeatRequest),
-    AlterPartition(AlterPartitionRequest),
-    AllocateProducerIds(AllocateProducerIdsRequest),
-    CreateTopics(CreateTopicsRequest),
-    DeleteTopics(DeleteTopicsRequest),
-    CreatePartitions(CreatePartitionsRequest),
-    AlterConfigs(IncrementalAlterConfigsRequest),
+/// Defines each request with the version in which it is sent and the method that serves it.
+macro_rules! controller_apis {
+    ($($kind:ident($request:ty) version $version:literal => $handler:ident;)+) => {
+        /// A request that only the controller can serve.
+        #[derive(Clone, Debug)]
+        pub(crate) enum ControllerRequest {
+            $($kind($request),)+
+        }
+
+        /// The controller's response to a [`ControllerRequest`].
+        #[derive(Clone, Debug)]
+        pub(crate) enum ControllerResponse {
+            $($kind(<$request as Request>::Response),)+
+        }
+
+        impl ControllerRequest {
+            /// Sends the request to the broker at the other end of `channel`.
+            pub(crate) async fn call(
+                self,
+                channel: &BrokerChannel,
+            ) -> io::Result<ControllerResponse> {
+                Ok(match self {
+                    $(Self::$kind(body) => {
+                        ControllerResponse::$kind(channel.call($version, &body).await?)
+                    })+
+                })
+            }
+        }
+
+        impl ControlPlane {
+            /// Serves a request that only the controller can handle.
+            pub(crate) async fn serve_as_controller(
+                &self,
+                request: ControllerRequest,
+            ) -> ControllerResponse {
+                match request {
+                    $(ControllerRequest::$kind(body) => {
+                        ControllerResponse::$kind(self.$handler(body).await)
+                    })+
+                }
+            }
+        }
+    };
 }
 
-/// The controller's response to a [`ControllerRequest`].
-#[derive(Clone, Debug)]
-pub(crate) enum ControllerResponse {
-    Register(BrokerRegistrationResponse),
-    Heartbeat(BrokerHeartbeatResponse),
-    AlterPartition(AlterPartitionResponse),
-    AllocateProducerIds(AllocateProducerIdsResponse),
-    CreateTopics(CreateTopicsResponse),
-    DeleteTopics(DeleteTopicsResponse),
-    CreatePartitions(CreatePartitionsResponse),
-    AlterConfigs(IncrementalAlterConfigsResponse),
+controller_apis! {
+    Register(BrokerRegistrationRequest) version 2 => serve_registration;
+    Heartbeat(BrokerHeartbeatRequest) version 0 => serve_heartbeat;
+    AlterPartition(AlterPartitionRequest) version 2 => serve_alter_partition;
+    AllocateProducerIds(AllocateProducerIdsRequest) version 0 => serve_allocate_producer_ids;
+    CreateTopics(CreateTopicsRequest) version 4 => serve_create_topics;
+    DeleteTopics(DeleteTopicsRequest) version 5 => serve_delete_topics;
+    CreatePartitions(CreatePartitionsRequest) version 3 => serve_create_partitions;
+    AlterConfigs(IncrementalAlterConfigsRequest) version 1 => serve_alter_configs;
 }
 
 impl ControllerResponse {

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 
 use super::ControlPlane;
 use super::command::{CommandResult, MAX_WATERMARKS_PER_COMMAND, MetadataCommand};
-use super::peers::{ControllerRequest, ControllerResponse, WATERMARK_TAG};
+use super::peers::WATERMARK_TAG;
 use super::producers::PRODUCER_ID_BLOCK_SIZE;
 use crate::config::UncleanStopPolicy;
 use crate::internal::MetadataAudit;
@@ -37,42 +37,7 @@ fn topic_id_from_uuid(id: u128) -> u64 {
 }
 
 impl ControlPlane {
-    /// Serves a request that only the controller can handle.
-    pub(crate) async fn serve_as_controller(
-        &self,
-        controller_request: ControllerRequest,
-    ) -> ControllerResponse {
-        match controller_request {
-            ControllerRequest::Register(request) => {
-                ControllerResponse::Register(self.serve_registration(request).await)
-            }
-            ControllerRequest::Heartbeat(request) => {
-                ControllerResponse::Heartbeat(self.serve_heartbeat(request).await)
-            }
-            ControllerRequest::AlterPartition(request) => {
-                ControllerResponse::AlterPartition(self.serve_alter_partition(request).await)
-            }
-            ControllerRequest::AllocateProducerIds(request) => {
-                ControllerResponse::AllocateProducerIds(
-                    self.serve_allocate_producer_ids(request).await,
-                )
-            }
-            ControllerRequest::CreateTopics(request) => {
-                ControllerResponse::CreateTopics(self.serve_create_topics(request).await)
-            }
-            ControllerRequest::DeleteTopics(request) => {
-                ControllerResponse::DeleteTopics(self.serve_delete_topics(request).await)
-            }
-            ControllerRequest::CreatePartitions(request) => {
-                ControllerResponse::CreatePartitions(self.serve_create_partitions(request).await)
-            }
-            ControllerRequest::AlterConfigs(request) => {
-                ControllerResponse::AlterConfigs(self.serve_alter_configs(request).await)
-            }
-        }
-    }
-
-    async fn serve_registration(
+    pub(super) async fn serve_registration(
         &self,
         request: BrokerRegistrationRequest,
     ) -> BrokerRegistrationResponse {
@@ -130,7 +95,10 @@ impl ControlPlane {
         (is_other_boot && registered.epoch > known_epoch).then_some(registered.epoch)
     }
 
-    async fn serve_heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+    pub(super) async fn serve_heartbeat(
+        &self,
+        request: BrokerHeartbeatRequest,
+    ) -> BrokerHeartbeatResponse {
         let out = BrokerHeartbeatResponse::default().with_is_fenced(true);
         let is_controller = self.is_controller();
         self.sessions.lock().set_is_controller(is_controller);
@@ -167,7 +135,7 @@ impl ControlPlane {
         out.with_is_fenced(broker.fenced)
     }
 
-    async fn serve_alter_partition(
+    pub(super) async fn serve_alter_partition(
         &self,
         request: AlterPartitionRequest,
     ) -> AlterPartitionResponse {
@@ -274,7 +242,7 @@ impl ControlPlane {
         }
     }
 
-    async fn serve_allocate_producer_ids(
+    pub(super) async fn serve_allocate_producer_ids(
         &self,
         request: AllocateProducerIdsRequest,
     ) -> AllocateProducerIdsResponse {
