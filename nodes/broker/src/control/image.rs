@@ -325,31 +325,27 @@ impl MetadataImage {
         command: &MetadataCommand,
     ) -> (CommandResult, ImageChange) {
         self.applied_index = index;
-        let outcome = match command {
+        let outcome = match *command {
             MetadataCommand::RegisterBroker {
                 broker,
                 incarnation,
-                election_policy: election,
-                keep_leader_epochs: keep_epoch,
+                election_policy,
+                keep_leader_epochs,
                 disk_empty,
             } => Ok(self.register_broker(
                 index,
-                (*broker, *incarnation),
-                *election,
-                (*keep_epoch, *disk_empty),
+                (broker, incarnation),
+                election_policy,
+                (keep_leader_epochs, disk_empty),
             )),
-            MetadataCommand::FenceBroker {
-                broker,
-                broker_epoch: epoch,
-                election_policy: election,
-            } => self.fence_broker(index, (*broker, *epoch), *election),
-            MetadataCommand::UnfenceBroker {
-                broker,
-                broker_epoch: epoch,
-                election_policy: election,
-            } => self.unfence_broker(index, (*broker, *epoch), *election),
-            MetadataCommand::CreateTopic { partition_count: partitions, .. }
-                if *partitions > MAX_V1_PARTITIONS =>
+            MetadataCommand::FenceBroker { broker, broker_epoch, election_policy } => {
+                self.fence_broker(index, (broker, broker_epoch), election_policy)
+            }
+            MetadataCommand::UnfenceBroker { broker, broker_epoch, election_policy } => {
+                self.unfence_broker(index, (broker, broker_epoch), election_policy)
+            }
+            MetadataCommand::CreateTopic { partition_count, .. }
+                if partition_count > MAX_V1_PARTITIONS =>
             {
                 Err(rejected_result(ResponseError::InvalidPartitions))
             }
@@ -357,43 +353,37 @@ impl MetadataImage {
                 placement_host_count: hosts,
                 partition_count: partitions,
                 replication_factor: replication,
-                name,
+                ref name,
             } => {
                 let settings = TopicOverrides::default();
-                self.create_topic(index, name, *hosts, (*partitions, *replication), settings)
+                self.create_topic(index, name, hosts, (partitions, replication), settings)
             }
             MetadataCommand::CreateTopicV2 {
                 placement_host_count: hosts,
                 partition_count: partitions,
                 replication_factor: replication,
-                settings,
-                name,
-            } => self.create_topic(
-                index,
-                name,
-                *hosts,
-                (*partitions, *replication),
-                settings.clone(),
-            ),
-            MetadataCommand::CreateAssignedTopic { assignment, settings, name } => {
+                ref settings,
+                ref name,
+            } => self.create_topic(index, name, hosts, (partitions, replication), settings.clone()),
+            MetadataCommand::CreateAssignedTopic { ref assignment, ref settings, ref name } => {
                 self.create_assigned_topic(index, name, assignment, settings.clone())
             }
             MetadataCommand::CreateAssignedPartitions {
                 topic_id,
                 total_partitions,
-                assignment,
-            } => self.grow_assigned_topic(*topic_id, *total_partitions, assignment),
-            MetadataCommand::DeleteTopic { topic_id: topic } => self.delete_topic(*topic),
+                ref assignment,
+            } => self.grow_assigned_topic(topic_id, total_partitions, assignment),
+            MetadataCommand::DeleteTopic { topic_id } => self.delete_topic(topic_id),
             MetadataCommand::CreatePartitions {
-                topic_id: topic,
-                placement_host_count: hosts,
-                total_partitions: partitions,
-            } => self.grow_topic(*topic, *hosts, *partitions),
-            MetadataCommand::ConfigureTopic { topic_id: topic, changes } => {
-                self.configure_topic(*topic, changes)
+                topic_id,
+                placement_host_count,
+                total_partitions,
+            } => self.grow_topic(topic_id, placement_host_count, total_partitions),
+            MetadataCommand::ConfigureTopic { topic_id, ref changes } => {
+                self.configure_topic(topic_id, changes)
             }
-            MetadataCommand::SetStrictMinIsr { min_isr: needs } => {
-                self.strict_min_isr = *needs;
+            MetadataCommand::SetStrictMinIsr { min_isr } => {
+                self.strict_min_isr = min_isr;
                 self.update_all_partitions(|_, state| {
                     let eligible_replicas = Vec::new();
                     (!state.eligible_replicas.is_empty())
@@ -406,16 +396,17 @@ impl MetadataImage {
             MetadataCommand::ApplyGroupEntry { .. } => {
                 Err(rejected_result(ResponseError::InvalidRequest))
             }
-            MetadataCommand::RaiseWatermarks { watermarks: ends } => {
-                return self.raise_watermarks(ends);
+            MetadataCommand::RaiseWatermarks { ref watermarks } => {
+                return self.raise_watermarks(watermarks);
             }
             MetadataCommand::AllocateProducerIds {
                 broker,
-                broker_epoch: epoch,
+                broker_epoch,
                 count,
-                restart_from_zero: afresh,
+                restart_from_zero,
             } => {
-                let outcome = self.allocate_producer_ids((*broker, *epoch), *count, *afresh);
+                let outcome =
+                    self.allocate_producer_ids((broker, broker_epoch), count, restart_from_zero);
                 return (outcome.unwrap_or_else(|rejection| rejection), ImageChange::Unchanged);
             }
         };
