@@ -28,7 +28,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::ControlPlane;
-use super::assignment::{AssignmentError, parse_topic_assignment};
+use super::assignment::parse_topic_assignment;
 use super::command::{CommandResult, MAX_TOPIC_NAME_LEN, MAX_V1_PARTITIONS, MetadataCommand};
 use super::image::{MetadataImage, PartitionState, TopicImage};
 use super::peers::{ControllerRequest, ControllerResponse};
@@ -305,15 +305,9 @@ impl ControlPlane {
         requested: CreatableTopic,
         validate_only: bool,
     ) -> CreatableTopicResult {
-        let out = CreatableTopicResult::default().with_name(requested.name.clone());
         let hosts = self.cluster_members.all.len() as u64;
         let reject = |code: i16| {
-            let why = StrBytes::from_string(create_error_message(code, &requested, hosts));
-            out.clone().with_error_code(code).with_error_message(Some(why))
-        };
-        let reject_assignment = |(error, why): AssignmentError| {
-            let why = Some(StrBytes::from_string(why));
-            out.clone().with_error_code(error.code()).with_error_message(why)
+            rejected_topic(&requested, code, create_error_message(code, &requested, hosts))
         };
         let is_assigned = !requested.assignments.is_empty();
         let partition_count = match requested.num_partitions {
@@ -348,20 +342,20 @@ impl ControlPlane {
             });
             match checked {
                 Ok(parsed) => assignment = Some(parsed),
-                Err(error) => return reject_assignment(error),
+                Err((error, why)) => return rejected_topic(&requested, error.code(), why),
             }
             replication_factor = requested.assignments[0].broker_ids.len() as u8;
         }
         let settings = match self.parse_topic_overrides(&requested) {
             Ok(settings) => settings,
             Err(why) => {
-                let why = Some(StrBytes::from_string(why));
-                let code = ResponseError::InvalidConfig.code();
-                return out.with_error_code(code).with_error_message(why);
+                return rejected_topic(&requested, ResponseError::InvalidConfig.code(), why);
             }
         };
-        let out = out.clone().with_num_partitions(partition_count as i32);
-        let out = out.with_replication_factor(i16::from(replication_factor));
+        let out = CreatableTopicResult::default()
+            .with_name(requested.name.clone())
+            .with_num_partitions(partition_count as i32)
+            .with_replication_factor(i16::from(replication_factor));
         if validate_only {
             return out;
         }
@@ -394,14 +388,17 @@ fn reject_create_topics(
     request: CreateTopicsRequest,
     error: ResponseError,
 ) -> CreateTopicsResponse {
-    let rejected = request.topics.into_iter().map(|topic| {
-        let why = StrBytes::from_string(create_error_message(error.code(), &topic, 0));
-        CreatableTopicResult::default()
-            .with_name(topic.name)
-            .with_error_code(error.code())
-            .with_error_message(Some(why))
-    });
-    CreateTopicsResponse::default().with_topics(rejected.collect())
+    let code = error.code();
+    let reject =
+        |topic: &CreatableTopic| rejected_topic(topic, code, create_error_message(code, topic, 0));
+    CreateTopicsResponse::default().with_topics(request.topics.iter().map(reject).collect())
+}
+
+fn rejected_topic(requested: &CreatableTopic, code: i16, why: String) -> CreatableTopicResult {
+    CreatableTopicResult::default()
+        .with_name(requested.name.clone())
+        .with_error_code(code)
+        .with_error_message(Some(StrBytes::from_string(why)))
 }
 
 /// Returns the error message for a failed topic creation in a cluster of `brokers` brokers.
