@@ -69,10 +69,7 @@ impl ControlPlane {
             .with_broker_epoch(self.broker_epoch());
         for (partition_id, change) in changes {
             let unknown = AlterPartitionError(ResponseError::UnknownTopicOrPartition.code());
-            let topic = self
-                .metadata
-                .with_applied_image(|image| image.topics.get(&partition_id.topic).map(|t| t.id));
-            let id = topic_uuid(topic.ok_or(unknown)?);
+            let id = topic_uuid(self.local_topic_id(&partition_id.topic).ok_or(unknown)?);
             match request.topics.last_mut() {
                 Some(last) if last.topic_id == id => last.partitions.push(change),
                 _ => {

@@ -68,6 +68,7 @@ fn unknown_topic_error(name: &str) -> ConfigError {
 fn build_config_entry(
     name: &'static str,
     config_type: ConfigType,
+    doc: &'static str,
     sources: Vec<(i8, &'static str, String)>,
 ) -> Entry {
     let synonyms = sources.into_iter().map(|(source, name, value)| {
@@ -83,6 +84,7 @@ fn build_config_entry(
         .with_value(first.value)
         .with_config_source(first.source)
         .with_config_type(config_type as i8)
+        .with_documentation(Some(StrBytes::from_static_str(doc)))
         .with_synonyms(synonyms)
 }
 
@@ -166,18 +168,13 @@ impl ControlPlane {
                 }),
             );
             sources.push((CONFIG_SOURCE_DEFAULT, spec.broker_setting_name, default.to_string()));
-            let doc = Some(StrBytes::from_static_str(spec.doc));
-            build_config_entry(spec.name, ConfigType::integer_for_max(spec.max), sources)
-                .with_documentation(doc)
+            build_config_entry(spec.name, ConfigType::integer_for_max(spec.max), spec.doc, sources)
         });
         let fixed = FIXED_TOPIC_SETTINGS.iter().map(|fixed| {
             let config_type = if fixed.is_list { ConfigType::List } else { ConfigType::String };
             let sources =
                 vec![(CONFIG_SOURCE_DEFAULT, fixed.name, (fixed.value)(&self.config).to_string())];
-            let doc = Some(StrBytes::from_static_str(fixed.doc));
-            build_config_entry(fixed.name, config_type, sources)
-                .with_read_only(true)
-                .with_documentation(doc)
+            build_config_entry(fixed.name, config_type, fixed.doc, sources).with_read_only(true)
         });
         let mut entries: Vec<Entry> = spec.chain(fixed).collect();
         entries.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
@@ -192,15 +189,10 @@ impl ControlPlane {
                 if setting.value != setting.default {
                     sources.insert(0, (CONFIG_SOURCE_BROKER, setting.name, setting.value));
                 }
-                let doc = Some(StrBytes::from_static_str(setting.doc));
-                build_config_entry(setting.name, setting.config_type, sources)
-                    .with_documentation(doc)
+                build_config_entry(setting.name, setting.config_type, setting.doc, sources)
             });
-        let id = build_config_entry(
-            "broker.id",
-            ConfigType::Int,
-            vec![(CONFIG_SOURCE_BROKER, "broker.id", self.broker_id.to_string())],
-        );
+        let sources = vec![(CONFIG_SOURCE_BROKER, "broker.id", self.broker_id.to_string())];
+        let id = build_config_entry("broker.id", ConfigType::Int, "", sources);
         std::iter::once(id).chain(setting).map(|entry| entry.with_read_only(true)).collect()
     }
 
@@ -313,9 +305,7 @@ impl ControlPlane {
         }
         let changes = self.parse_config_changes(resource)?;
         let name = &*resource.resource_name;
-        let topic =
-            self.metadata.with_applied_image(|image| image.topics.get(name).map(|topic| topic.id));
-        let topic_id = topic.ok_or_else(|| unknown_topic_error(name))?;
+        let topic_id = self.local_topic_id(name).ok_or_else(|| unknown_topic_error(name))?;
         if validate_only || changes.is_empty() {
             return Ok(());
         }

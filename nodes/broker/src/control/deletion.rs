@@ -79,7 +79,7 @@ impl ControlPlane {
         names.iter().enumerate().map(id_of).collect()
     }
 
-    fn local_topic_id(&self, name: &str) -> Option<u64> {
+    pub(super) fn local_topic_id(&self, name: &str) -> Option<u64> {
         self.metadata.with_applied_image(|image| image.topics.get(name).map(|topic| topic.id))
     }
 
