@@ -36,6 +36,10 @@ pub(crate) struct MemberMetadata {
 }
 
 impl MemberMetadata {
+    pub(super) fn supports(&self, protocol: &PrefixedString) -> bool {
+        self.protocols.0.iter().any(|(name, _)| name == protocol)
+    }
+
     /// Returns the member's metadata for `protocol`, which is empty if it lacks that protocol.
     pub(super) fn protocol_metadata(&self, protocol: &PrefixedString) -> Bytes {
         let metadata = self.protocols.0.iter().find(|(name, _)| name == protocol);

@@ -201,10 +201,7 @@ impl ConsumerGroup {
         metadata: &MemberMetadata,
     ) -> bool {
         let others = || self.members.values().filter(|member| member.metadata.id != metadata.id);
-        let supports = |member: &GroupMember, name: &PrefixedString| {
-            member.metadata.protocols.0.iter().any(|(supported, _)| supported == name)
-        };
-        let shared = |name: &PrefixedString| others().all(|member| supports(member, name));
+        let shared = |name: &PrefixedString| others().all(|member| member.metadata.supports(name));
         !protocol_type.is_empty()
             && (others().next().is_none() || self.protocol_type == *protocol_type)
             && metadata.protocols.0.iter().any(|(name, _)| shared(name))
@@ -235,21 +232,13 @@ impl ConsumerGroup {
     /// Returns the protocol that most members prefer, among those that all members support.
     fn select_protocol(&self) -> PrefixedString {
         let mut votes: BTreeMap<&PrefixedString, usize> = BTreeMap::new();
-        let supported = |name: &PrefixedString| {
-            let supports = |m: &GroupMember| {
-                m.metadata.protocols.0.iter().any(|(supported, _)| supported == name)
-            };
-            self.members.values().all(supports)
-        };
+        let supported =
+            |name: &PrefixedString| self.members.values().all(|m| m.metadata.supports(name));
         for member in self.members.values() {
-            let preferred = member
-                .metadata
-                .protocols
-                .0
-                .iter()
-                .map(|(name, _)| name)
-                .find(|name| supported(name));
-            preferred.into_iter().for_each(|name| *votes.entry(name).or_default() += 1);
+            let preferred = member.metadata.protocols.0.iter().find(|(name, _)| supported(name));
+            if let Some((name, _)) = preferred {
+                *votes.entry(name).or_default() += 1;
+            }
         }
         let best = votes.into_iter().max_by_key(|(_, votes)| *votes);
         best.map(|(name, _)| name.clone()).unwrap_or_default()
@@ -275,10 +264,7 @@ impl ConsumerGroup {
                 [member.sync_waiter.take(), member.join_commit_waiter.take()].into_iter().flatten()
             {
                 member.renew_session(now);
-                effects.respond(
-                    Some(ticket),
-                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
-                );
+                effects.reject(Some(ticket), ResponseError::RebalanceInProgress);
             }
         }
     }
@@ -435,13 +421,9 @@ impl ConsumerGroup {
         member.renew_session(now);
         let mut effects = GroupEffects::default();
         match phase {
-            RebalancePhase::Empty => effects
-                .respond(Some(ticket), GroupResponse::Rejected(ResponseError::UnknownMemberId)),
+            RebalancePhase::Empty => effects.reject(Some(ticket), ResponseError::UnknownMemberId),
             RebalancePhase::Joining { .. } | RebalancePhase::LoggingGeneration => {
-                effects.respond(
-                    Some(ticket),
-                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
-                );
+                effects.reject(Some(ticket), ResponseError::RebalanceInProgress);
             }
             RebalancePhase::Stable { .. } => {
                 member.has_sent_sync = true;
@@ -452,18 +434,11 @@ impl ConsumerGroup {
             | RebalancePhase::LoggingAssignments { deadline } => {
                 member.has_sent_sync = true;
                 let superseded = member.sync_waiter.replace(ticket);
-                effects.respond(
-                    superseded,
-                    GroupResponse::Rejected(ResponseError::RebalanceInProgress),
-                );
+                effects.reject(superseded, ResponseError::RebalanceInProgress);
                 let size: usize =
                     assignments.iter().map(|(id, assignment)| id.len() + assignment.len()).sum();
                 if is_leader && size > MAX_ASSIGNMENT_BYTES {
-                    let ticket = member.sync_waiter.take();
-                    effects.respond(
-                        ticket,
-                        GroupResponse::Rejected(ResponseError::UnknownServerError),
-                    );
+                    effects.reject(member.sync_waiter.take(), ResponseError::UnknownServerError);
                 } else if is_leader && phase == (RebalancePhase::AwaitingAssignments { deadline }) {
                     self.phase = RebalancePhase::LoggingAssignments { deadline };
                     let group = self.name.clone();
@@ -554,7 +529,7 @@ impl ConsumerGroup {
     fn drop_member(&mut self, id: &PrefixedString, effects: &mut GroupEffects) {
         let Some(member) = self.members.remove(id) else { return };
         for ticket in [member.join_waiter, member.join_commit_waiter, member.sync_waiter] {
-            effects.respond(ticket, GroupResponse::Rejected(ResponseError::UnknownMemberId));
+            effects.reject(ticket, ResponseError::UnknownMemberId);
         }
     }
 

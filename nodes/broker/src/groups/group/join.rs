@@ -128,7 +128,7 @@ impl ConsumerGroup {
         let assignment = std::mem::take(&mut member.metadata.assignment);
         member.metadata = MemberMetadata { assignment, ..metadata };
         let superseded = member.join_waiter.replace(ticket);
-        effects.respond(superseded, GroupResponse::Rejected(ResponseError::RebalanceInProgress));
+        effects.reject(superseded, ResponseError::RebalanceInProgress);
         if let RebalancePhase::Joining { deadline, initial_delay_end: Some(initial_delay_end) } =
             &mut self.phase
             && is_new
@@ -152,7 +152,7 @@ impl ConsumerGroup {
         let mut effects = GroupEffects::default();
         let Some(previous) = self.members.remove(old_id) else { return effects };
         for waiter in [previous.join_waiter, previous.join_commit_waiter, previous.sync_waiter] {
-            effects.respond(waiter, GroupResponse::Rejected(ResponseError::FencedInstanceId));
+            effects.reject(waiter, ResponseError::FencedInstanceId);
         }
         let id = metadata.id.clone();
         let was_leader = self.leader == *old_id;

@@ -51,6 +51,10 @@ impl GroupEffects {
         self.responses.extend(ticket.map(|ticket| (ticket, response)));
     }
 
+    pub(super) fn reject(&mut self, ticket: Option<RequestTicket>, why: ResponseError) {
+        self.respond(ticket, GroupResponse::Rejected(why));
+    }
+
     pub(super) fn single_response(ticket: RequestTicket, response: GroupResponse) -> GroupEffects {
         GroupEffects { responses: vec![(ticket, response)], entry_to_append: None }
     }
