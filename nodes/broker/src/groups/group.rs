@@ -22,6 +22,7 @@ use bytes::Bytes;
 use host::Mono;
 use kafka_protocol::ResponseError;
 
+use super::GroupDescription;
 use super::entry::{GenerationMetadata, GroupLogEntry, MemberMetadata};
 use super::store::StoredGroup;
 use crate::coding::{CountedList, PrefixedString};
@@ -145,16 +146,20 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns the protocol type, the selected protocol, and each member with its metadata for that
-    /// protocol.
-    pub(crate) fn protocol_and_members(
-        &self,
-    ) -> (&PrefixedString, &PrefixedString, Vec<(&MemberMetadata, Bytes)>) {
-        let members = self
-            .members
-            .values()
-            .map(|m| (&m.metadata, m.metadata.protocol_metadata(&self.protocol)));
-        (&self.protocol_type, &self.protocol, members.collect())
+    pub(crate) fn protocol_type(&self) -> &PrefixedString {
+        &self.protocol_type
+    }
+
+    /// Returns the state, the protocol type, the selected protocol, and each member with its
+    /// metadata for that protocol.
+    pub(crate) fn describe(&self) -> GroupDescription {
+        let members = self.members.values().map(|member| &member.metadata);
+        GroupDescription {
+            state: self.state_name(),
+            protocol_type: self.protocol_type.clone(),
+            protocol: self.protocol.clone(),
+            members: members.map(|m| (m.clone(), m.protocol_metadata(&self.protocol))).collect(),
+        }
     }
 
     /// The longest rebalance timeout of any member.

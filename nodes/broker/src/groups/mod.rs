@@ -390,21 +390,7 @@ impl GroupCoordinator {
         if !self.group_exists(group) {
             return Ok(None);
         }
-        Ok(self.with_group_no_effects(group, |live_group, _| {
-            let (protocol_type, protocol, members) = live_group.protocol_and_members();
-            let members = members
-                .into_iter()
-                .map(|(metadata, protocol_metadata)| (metadata.clone(), protocol_metadata))
-                .collect();
-            let protocol_type = protocol_type.clone();
-            let protocol = protocol.clone();
-            Some(GroupDescription {
-                state: live_group.state_name(),
-                protocol_type,
-                protocol,
-                members,
-            })
-        }))
+        Ok(Some(self.with_group_no_effects(group, |live_group, _| live_group.describe())))
     }
 
     /// Returns the name, protocol type and state of every group.
@@ -419,7 +405,7 @@ impl GroupCoordinator {
                 .collect()
         });
         for (group, live_group) in self.0.state.lock().live_groups() {
-            all.insert(group.clone(), live_group.protocol_and_members().0.clone());
+            all.insert(group.clone(), live_group.protocol_type().clone());
         }
         let state = |group: &PrefixedString| {
             self.with_group_no_effects(group, |live_group, _| live_group.state_name())
