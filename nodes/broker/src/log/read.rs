@@ -8,9 +8,7 @@ use std::io;
 
 use host::{File, OpenMode};
 
-use super::recover::{
-    corrupt_segment_error, headers_crc_mismatch_error, unknown_frame_format_error,
-};
+use super::recover::{HEADERS_CRC_MISMATCH, corrupt_segment_error, unknown_frame_format_error};
 use super::scan::{SegmentScanItem, SegmentScanner};
 use super::segment::{Segment, index_path, segment_path};
 use super::writer::remove_if_exists;
@@ -83,37 +81,26 @@ impl LogShared {
                 .with_chunk_size(max.saturating_add(MARKER_SLACK_BYTES));
         let mut collector = BatchCollector::new(before, max);
         let mut next = position.record_offset;
+        let base = position.base_offset;
         loop {
             // Do not read a batch that would exceed the size limit.
             if scan.peek_batch_len().is_some_and(|length| !collector.fits(length)) {
                 break;
             }
-            let bad = |at, why| {
-                Err(corrupt_segment_error(&self.partition_id, position.base_offset, at, why))
-            };
             let at = scan.position();
+            let bad = |why| Err(corrupt_segment_error(&self.partition_id, base, at, why));
             match scan.next_item().await? {
-                SegmentScanItem::Invalid(why) => return bad(at, why),
+                SegmentScanItem::Invalid(why) => return bad(why),
                 SegmentScanItem::UnknownFormat => {
-                    return Err(unknown_frame_format_error(
-                        &self.partition_id,
-                        position.base_offset,
-                        at,
-                    ));
+                    return Err(unknown_frame_format_error(&self.partition_id, base, at));
                 }
-                SegmentScanItem::HeadersCrcMismatch => {
-                    return Err(headers_crc_mismatch_error(
-                        &self.partition_id,
-                        position.base_offset,
-                        at,
-                    ));
-                }
+                SegmentScanItem::HeadersCrcMismatch => return bad(HEADERS_CRC_MISMATCH),
                 SegmentScanItem::End => break,
                 SegmentScanItem::DurabilityMarker(_) => {}
                 SegmentScanItem::Batch(batch) => {
                     let epoch = self.lock_state().epochs.epoch_at(batch.first_offset());
                     if batch.first_offset() != next || batch.header().leader_epoch != epoch {
-                        return bad(at, "a batch has another offset or epoch");
+                        return bad("a batch has another offset or epoch");
                     }
                     next = batch.last_offset() + 1;
                     if batch.last_offset() >= from && !collector.try_add(&batch) {

@@ -73,20 +73,10 @@ pub(crate) fn unknown_frame_format_error(
     unknown_format_error(format!("what is at byte {at} of {}", segment_path(partition_id, base)))
 }
 
-/// Builds the error for a marker whose checksum does not match the preceding batches' offsets and
+/// The reason given for a marker whose checksum does not match the preceding batches' offsets and
 /// epochs.
-pub(crate) fn headers_crc_mismatch_error(
-    partition_id: &PartitionId,
-    base: i64,
-    at: u64,
-) -> io::Error {
-    corrupt_segment_error(
-        partition_id,
-        base,
-        at,
-        "a batch before it has another offset or epoch than it had",
-    )
-}
+pub(crate) const HEADERS_CRC_MISMATCH: &str =
+    "a batch before it has another offset or epoch than it had";
 
 impl ReplayedLogState {
     pub(crate) fn new(partition_id: &PartitionId, producers: ProducerTable) -> ReplayedLogState {
@@ -117,68 +107,49 @@ impl ReplayedLogState {
         (to, end): (u64, i64),
         interval: u64,
     ) -> io::Result<ReplayedSegment> {
-        let salt = segment.salt;
+        let Segment { base_offset: base, salt, .. } = segment;
         let mut durable_bytes = segment.file_len;
-        let mut bad = None;
         let mut scan = SegmentScanner::new(file, salt, segment.file_len, to);
-        let mut stamps = 0;
-        loop {
+        let mut batch_prefixes_crc = 0;
+        let invalid_tail_reason = loop {
             let before = scan.position();
             match scan.next_item().await? {
-                SegmentScanItem::End => break,
-                SegmentScanItem::Invalid(why) => {
-                    bad = Some(why);
-                    break;
-                }
+                SegmentScanItem::End => break None,
+                SegmentScanItem::Invalid(why) => break Some(why),
                 SegmentScanItem::UnknownFormat => {
-                    return Err(unknown_frame_format_error(
-                        &self.partition_id,
-                        segment.base_offset,
-                        before,
-                    ));
+                    return Err(unknown_frame_format_error(&self.partition_id, base, before));
                 }
                 SegmentScanItem::HeadersCrcMismatch => {
-                    return Err(headers_crc_mismatch_error(
-                        &self.partition_id,
-                        segment.base_offset,
-                        before,
-                    ));
+                    let why = HEADERS_CRC_MISMATCH;
+                    return Err(corrupt_segment_error(&self.partition_id, base, before, why));
                 }
                 SegmentScanItem::DurabilityMarker(mark)
                     if mark.next_offset != segment.end_offset =>
                 {
-                    bad = Some("a mark names another offset");
-                    break;
+                    break Some("a mark names another offset");
                 }
                 SegmentScanItem::DurabilityMarker(mark) => {
                     durable_bytes = durable_bytes.max(mark.durable_bytes);
                     segment.record_durability_marker(interval);
                 }
                 SegmentScanItem::Batch(batch) if batch.first_offset() != segment.end_offset => {
-                    bad = Some("a batch has another offset");
-                    break;
+                    break Some("a batch has another offset");
                 }
-                SegmentScanItem::Batch(batch) if batch.last_offset() >= end => break,
+                SegmentScanItem::Batch(batch) if batch.last_offset() >= end => break None,
                 SegmentScanItem::Batch(batch) => {
                     if !self.epochs.assign(batch.header().leader_epoch, batch.first_offset()) {
-                        bad = Some("a batch is of an earlier epoch");
-                        break;
+                        break Some("a batch is of an earlier epoch");
                     }
                     self.producers.track_appended_batch(&batch);
                     segment.add_batch(&batch);
                     self.batches_read += 1;
                 }
             }
-            stamps = scan.batch_stamps_crc();
+            batch_prefixes_crc = scan.batch_stamps_crc();
             self.charge_cpu(thread, scan.position() - before, READ_CHUNK_BYTES).await;
-        }
+        };
         self.charge_cpu(thread, 0, 1).await;
-        Ok(ReplayedSegment {
-            segment,
-            batch_prefixes_crc: stamps,
-            durable_bytes,
-            invalid_tail_reason: bad,
-        })
+        Ok(ReplayedSegment { segment, batch_prefixes_crc, durable_bytes, invalid_tail_reason })
     }
 }
 
@@ -369,13 +340,9 @@ pub(crate) async fn recover_log(
     let replayed = replayed_state
         .replay_segment(thread, file.clone(), head, all, marker_interval_bytes)
         .await?;
-    let ReplayedSegment {
-        segment,
-        batch_prefixes_crc: stamps,
-        durable_bytes,
-        invalid_tail_reason: bad,
-    } = replayed;
-    if let Some(why) = bad {
+    let ReplayedSegment { segment, batch_prefixes_crc, durable_bytes, invalid_tail_reason } =
+        replayed;
+    if let Some(why) = invalid_tail_reason {
         let at = segment.file_len;
         if durable_bytes > at || is_confirmed_durable(&file, salt, at, len).await? {
             return Err(corrupt_segment_error(partition_id, *last, at, why));
@@ -397,7 +364,7 @@ pub(crate) async fn recover_log(
         file_len: end,
         durable_bytes: end,
         marker_confirmed_bytes,
-        batch_prefixes_crc: stamps,
+        batch_prefixes_crc,
     });
     let start_checkpoint = start.clamp_and_save(segment.end_offset, disk, partition_id).await?;
     segments.push(segment);
