@@ -533,25 +533,22 @@ impl PartitionLog {
     /// # Errors
     /// If the log has failed or is closed.
     pub(crate) async fn truncate(&self, end: i64) -> io::Result<i64> {
-        self.request_truncation(|result_sender| TruncationRequest {
-            new_end_offset: end,
-            discards_whole_log: false,
-            result_sender,
-        })
-        .await
+        self.request_truncation(end, false).await
     }
 
     async fn request_truncation(
         &self,
-        cut: impl FnOnce(oneshot::Sender<io::Result<i64>>) -> TruncationRequest,
+        new_end_offset: i64,
+        discards_whole_log: bool,
     ) -> io::Result<i64> {
         let done = {
             let mut state = self.inner.lock_state();
             if state.append_error_kind().is_some() {
                 return Err(self.inner.stopped_error(&state));
             }
-            let (tx, rx) = oneshot::channel();
-            state.pending_truncation = Some(cut(tx));
+            let (result_sender, rx) = oneshot::channel();
+            state.pending_truncation =
+                Some(TruncationRequest { new_end_offset, discards_whole_log, result_sender });
             rx
         };
         self.inner.commit_wakeup.notify_one();

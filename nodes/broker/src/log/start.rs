@@ -20,7 +20,6 @@ use super::policy::ClosedSegment;
 use super::producers::ProducerTable;
 use super::recover::{ReplayedLogState, load_closed_segment};
 use super::segment::{index_path, partition_log_dir, segment_path};
-use super::truncate::TruncationRequest;
 use super::writer::{LOG_IO_CLASS, LogWriter, remove_if_exists};
 use super::{LogShared, PartitionLog};
 use crate::event::BrokerEvent;
@@ -414,12 +413,6 @@ impl PartitionLog {
         if !self.inner.lock_state().can_reset_to(base) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        self.request_truncation(|result_sender| TruncationRequest {
-            new_end_offset: base,
-            discards_whole_log: true,
-            result_sender,
-        })
-        .await
-        .map(drop)
+        self.request_truncation(base, true).await.map(drop)
     }
 }
