@@ -153,6 +153,10 @@ async fn append_to_partition(
     let replica = super::wait_for_leader_replica(broker, topic, data.index, open_deadline).await?;
     let sent = data.records.unwrap_or_default();
     let bytes = sent.len() as u64;
+    let reject = |code: ResponseError, why: &'static str| {
+        emit_produce_rejection(broker, &replica.partition_id, code, why);
+        ProduceError::from(code)
+    };
     let limits = replica.batch_size_limits();
     let check = || batch::parse_batches(sent, BatchOrigin::Producer, &limits);
     let checked = thread.run_job(Work { kind: "crc32c", bytes }, check).await;
@@ -161,31 +165,16 @@ async fn append_to_partition(
         Err(error) => {
             let code =
                 ResponseError::try_from_code(error.code()).unwrap_or(ResponseError::CorruptMessage);
-            emit_produce_rejection(broker, &replica.partition_id, code, "bad_batch");
-            return Err(ProduceError {
-                code,
-                message: Some(limits.rejection_message(error, bytes)),
-            });
+            let message = Some(limits.rejection_message(error, bytes));
+            return Err(ProduceError { message, ..reject(code, "bad_batch") });
         }
     };
     if version < ZSTD_MIN_PRODUCE_VERSION && batch.codec() == Some(Codec::Zstd) {
-        emit_produce_rejection(
-            broker,
-            &replica.partition_id,
-            ResponseError::UnsupportedCompressionType,
-            "early_zstd",
-        );
-        return Err(ResponseError::UnsupportedCompressionType.into());
+        return Err(reject(ResponseError::UnsupportedCompressionType, "early_zstd"));
     }
     let records = u64::try_from(batch.header().record_count).unwrap_or(0);
     let appended = replica.append(thread, acks, batch.into_retained(bytes, total_bytes)).await;
-    let appended = match appended {
-        Ok(appended) => appended,
-        Err((code, why)) => {
-            emit_produce_rejection(broker, &replica.partition_id, code, why);
-            return Err(code.into());
-        }
-    };
+    let appended = appended.map_err(|(code, why)| reject(code, why))?;
     if !appended.is_duplicate {
         broker.full_text_indexer.queue_records(&replica.partition_id.topic, records, bytes);
     }
