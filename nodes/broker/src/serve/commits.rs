@@ -26,10 +26,9 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse,
 };
 
-use super::groups::to_prefixed_string;
+use super::groups::{member_identity, to_prefixed_string};
 use crate::coding::PrefixedString;
 use crate::groups::entry::OffsetCommitRecord;
-use crate::groups::group::GroupMemberIdentity;
 use crate::groups::store::{CommittedOffset, StoredGroup};
 use crate::server::Broker;
 use crate::wire::{str_bytes, topic_name};
@@ -71,11 +70,7 @@ pub(super) async fn commit_offsets(
         });
         topics.push((topic.name.clone(), results.collect::<Vec<_>>()));
     }
-    let instance = request.group_instance_id.as_ref().map(to_prefixed_string);
-    let member = GroupMemberIdentity {
-        member_id: to_prefixed_string(&request.member_id),
-        instance_id: instance,
-    };
+    let member = member_identity(&request.member_id, &request.group_instance_id);
     let committer = (&member, request.generation_id_or_member_epoch);
     let committed = match offsets.is_empty() {
         true => Ok(()),

@@ -43,7 +43,7 @@ fn to_str_bytes(label: &PrefixedString) -> StrBytes {
     str_bytes(label)
 }
 
-fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIdentity {
+pub(super) fn member_identity(id: &StrBytes, instance: &Option<StrBytes>) -> GroupMemberIdentity {
     GroupMemberIdentity {
         member_id: to_prefixed_string(id),
         instance_id: instance.as_ref().map(to_prefixed_string),
