@@ -202,8 +202,7 @@ impl Member {
 
     async fn connect(&self, to: &Addr) -> Option<BrokerChannel> {
         let host = &self.host;
-        let thread = &self.thread;
-        BrokerChannel::connect(host, thread, to, host.name(), CONNECT_TIMEOUT).await.ok()
+        BrokerChannel::connect(host, &self.thread, to, host.name(), CONNECT_TIMEOUT).await.ok()
     }
 
     /// Joins the next generation and receives an assignment. Returns `None` on failure.
@@ -315,12 +314,8 @@ impl Member {
             self.host.emit(Event::Asks { place: partition_id.clone(), group: group.clone() });
         }
         let timeout = self.config.patience.request_timeout;
-        let partitions = new.clone();
-        let response = self.call_coordinator(timeout, |channel| {
-            let group = group.clone();
-            async move { groups::fetch_committed_offsets(channel, &group, &partitions).await }
-        });
-        let Some(response) = response.await else { return false };
+        let fetch = |channel| groups::fetch_committed_offsets(channel, &group, &new);
+        let Some(response) = self.call_coordinator(timeout, fetch).await else { return false };
         for (partition_id, code, offset) in response {
             if code != 0 {
                 self.handle_error_code(code);
@@ -507,10 +502,8 @@ impl Member {
         let config = self.config.clone();
         let identity = self.identity.clone();
         let timeout = config.patience.request_timeout;
-        let code = self.call_coordinator(timeout, |channel| async move {
-            groups::send_heartbeat(channel, &config, &identity).await
-        });
-        if let Some(code) = code.await {
+        let heartbeat = |channel| groups::send_heartbeat(channel, &config, &identity);
+        if let Some(code) = self.call_coordinator(timeout, heartbeat).await {
             self.handle_error_code(code);
         }
     }
@@ -534,11 +527,8 @@ impl Member {
         }
         let timeout = config.patience.request_timeout;
         let sent = offsets.clone();
-        let request_config = config;
-        let response = self.call_coordinator(timeout, |channel| async move {
-            groups::commit_offsets(channel, &request_config, &identity, sent).await
-        });
-        let Some(response) = response.await else {
+        let commit = |channel| groups::commit_offsets(channel, &config, &identity, sent);
+        let Some(response) = self.call_coordinator(timeout, commit).await else {
             self.host.emit(Event::CommitRefused { group, generation, code: 0 });
             // Retry these offsets with the next commit.
             for (partition_id, offset) in offsets {
