@@ -148,11 +148,9 @@ impl ProducerLink {
         let inner = self.producer.clone();
         let mut batches: Vec<(PartitionId, Bytes)> = Vec::with_capacity(pending.len());
         for pending_batch in &mut pending {
+            let partition_id = inner.lock_queues().partition_id(pending_batch.queue_index).clone();
             if pending_batch.is_encoded() {
-                batches.push((
-                    inner.lock_queues().partition_id(pending_batch.queue_index).clone(),
-                    pending_batch.seal(),
-                ));
+                batches.push((partition_id, pending_batch.seal()));
                 continue;
             }
             // Charge for this crate's encoding, which `calibrate` measures, and then for a client
@@ -167,10 +165,7 @@ impl ProducerLink {
             let work = Work { kind: "client_encode", bytes: pending_batch.estimated_bytes };
             let sealed = inner.thread.run_job(work, || pending_batch.seal()).await;
             inner.with_batch_info(pending_batch, |batch| inner.observer.leaves(batch));
-            batches.push((
-                inner.lock_queues().partition_id(pending_batch.queue_index).clone(),
-                sealed,
-            ));
+            batches.push((partition_id, sealed));
         }
         let overrides = inner.observer.urged();
         let Some(channel) = &self.channel else { return };
