@@ -30,18 +30,9 @@ const MEAN_BACKOFF: Duration = Duration::from_millis(100);
 /// A client's cache of cluster metadata. Clones share it, and refreshing stops when the last one is
 /// dropped.
 #[derive(Clone)]
-pub struct Cluster(Arc<RefreshTaskGuard>);
-
-struct RefreshTaskGuard {
-    _task: CancelOnDrop,
+pub struct Cluster {
+    _refresh_task: Arc<CancelOnDrop>,
     shared: Arc<ClusterShared>,
-}
-
-impl std::ops::Deref for RefreshTaskGuard {
-    type Target = ClusterShared;
-    fn deref(&self) -> &ClusterShared {
-        &self.shared
-    }
 }
 
 struct ClusterShared {
@@ -86,22 +77,20 @@ impl Cluster {
             broker_round_robin,
             ..ClientMetadataCache::default()
         });
-        let host = host.clone();
-        let thread = thread.clone();
         let shared = Arc::new(ClusterShared {
-            host,
-            thread,
+            host: host.clone(),
+            thread: thread.clone(),
             bootstrap_addrs,
             cache,
             refresh_wakeup: Notify::new(),
         });
         let task = shared.thread.spawn("cluster", shared.clone().refresh_loop());
-        Cluster(Arc::new(RefreshTaskGuard { _task: CancelOnDrop(vec![task]), shared }))
+        Cluster { _refresh_task: Arc::new(CancelOnDrop(vec![task])), shared }
     }
 
     /// Returns the cached leader of a partition.
     pub fn leader(&self, partition_id: &PartitionId) -> Option<i32> {
-        let state = self.0.cache.lock();
+        let state = self.shared.cache.lock();
         let leader =
             *state.leaders.get(&partition_id.topic)?.get(partition_id.partition as usize)?;
         leader.filter(|node| state.brokers.contains_key(node))
@@ -109,7 +98,7 @@ impl Cluster {
 
     /// Returns a topic's partition count, or `None` if it is unknown.
     pub fn partition_count(&self, topic: &str) -> Option<u32> {
-        self.0.cache.lock().leaders.get(topic).map(|all| all.len() as u32)
+        self.shared.cache.lock().leaders.get(topic).map(|all| all.len() as u32)
     }
 
     /// Starts tracking a topic, waits for its metadata and returns its partition count.
@@ -136,7 +125,7 @@ impl Cluster {
         replicas: i16,
         within: Duration,
     ) -> Result<(), i16> {
-        let clock = self.0.host.clock();
+        let clock = self.shared.host.clock();
         let until = clock.now() + within;
         let mut last_code = 0;
         loop {
@@ -146,7 +135,7 @@ impl Cluster {
             }
             // A broker that loses power after it has received the request never responds.
             let timeout = left.min(RESPONSE_TIMEOUT);
-            let request = self.0.call_next_broker(timeout, |c| {
+            let request = self.shared.call_next_broker(timeout, |c| {
                 requests::create_topic(c, topic, partitions, replicas, timeout)
             });
             match request.await {
@@ -157,25 +146,19 @@ impl Cluster {
                 Ok(code) => return Err(code),
                 Err(_) => {}
             }
-            self.0.back_off(until.since(clock.now())).await;
+            self.shared.back_off(until.since(clock.now())).await;
         }
     }
 
     /// Requests a producer id and epoch. Errors are as for `create_topic`.
     pub async fn producer_id(&self, within: Duration) -> Result<(i64, i16), i16> {
-        match self
-            .0
-            .call_next_broker(within.min(RESPONSE_TIMEOUT), requests::init_producer_id)
-            .await
-        {
-            Ok(response) => response,
-            Err(_) => Err(0),
-        }
+        let timeout = within.min(RESPONSE_TIMEOUT);
+        self.shared.call_next_broker(timeout, requests::init_producer_id).await.unwrap_or(Err(0))
     }
 
     /// Returns the address of a group's coordinator, or `None` if the lookup fails.
     pub(super) async fn find_coordinator(&self, group: &str) -> Option<Addr> {
-        self.0
+        self.shared
             .call_next_broker(RESPONSE_TIMEOUT, |channel| groups::find_coordinator(channel, group))
             .await
             .ok()?
@@ -183,11 +166,11 @@ impl Cluster {
     }
 
     pub(super) fn client_host(&self) -> &Host {
-        &self.0.host
+        &self.shared.host
     }
 
     pub(super) fn thread(&self) -> &Thread {
-        &self.0.thread
+        &self.shared.thread
     }
 
     /// Connects to a broker. Responses are read on `thread`.
@@ -197,32 +180,38 @@ impl Cluster {
         node: i32,
     ) -> io::Result<BrokerChannel> {
         let addr =
-            self.0.cache.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
-        BrokerChannel::connect(&self.0.host, thread, &addr, self.0.host.name(), CONNECT_TIMEOUT)
-            .await
+            self.shared.cache.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
+        BrokerChannel::connect(
+            &self.shared.host,
+            thread,
+            &addr,
+            self.shared.host.name(),
+            CONNECT_TIMEOUT,
+        )
+        .await
     }
 
     /// Adds a topic to those whose metadata is requested.
     pub(crate) fn track_topic(&self, topic: &Arc<str>) {
-        if self.0.cache.lock().tracked_topics.insert(topic.clone()) {
+        if self.shared.cache.lock().tracked_topics.insert(topic.clone()) {
             self.request_refresh();
         }
     }
 
     /// Marks the metadata as stale and wakes the refresh task.
     pub(crate) fn request_refresh(&self) {
-        self.0.cache.lock().needs_refresh = true;
-        self.0.refresh_wakeup.notify_one();
+        self.shared.cache.lock().needs_refresh = true;
+        self.shared.refresh_wakeup.notify_one();
     }
 
     /// Registers `listener` to be notified after every refresh attempt, successful or not.
     pub(crate) fn add_refresh_listener(&self, listener: &Arc<Notify>) {
-        self.0.cache.lock().refresh_listeners.push(listener.clone());
+        self.shared.cache.lock().refresh_listeners.push(listener.clone());
     }
 
     /// Unregisters `listener`.
     pub(crate) fn remove_refresh_listener(&self, listener: &Arc<Notify>) {
-        self.0.cache.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
+        self.shared.cache.lock().refresh_listeners.retain(|l| !Arc::ptr_eq(l, listener));
     }
 }
 
