@@ -294,12 +294,7 @@ impl Partition {
             }
             ReplicaRole::Follower { leader } if same && *leader == state.leader => return effects,
             ReplicaRole::Leaderless if same && state.leader < 0 => return effects,
-            ReplicaRole::Leader(_) => {
-                effects.leader_epoch_ended = true;
-                let partition_id = self.id.clone();
-                let epoch = self.leader_epoch;
-                effects.events.push(Event::LeaderEnds { place: partition_id, epoch });
-            }
+            ReplicaRole::Leader(_) => self.end_leader_epoch(&mut effects),
             _ => {}
         }
         (self.leader_epoch, self.partition_epoch) = (state.leader_epoch, state.partition_epoch);
@@ -319,13 +314,15 @@ impl Partition {
     pub(crate) fn resign_for_shutdown(&mut self) -> PartitionEffects {
         let mut effects = PartitionEffects::default();
         if self.is_leader() {
-            effects.leader_epoch_ended = true;
-            let partition_id = self.id.clone();
-            let epoch = self.leader_epoch;
-            effects.events.push(Event::LeaderEnds { place: partition_id, epoch });
+            self.end_leader_epoch(&mut effects);
         }
         self.role = ReplicaRole::Leaderless;
         effects
+    }
+
+    fn end_leader_epoch(&self, effects: &mut PartitionEffects) {
+        effects.leader_epoch_ended = true;
+        effects.events.push(Event::LeaderEnds { place: self.id.clone(), epoch: self.leader_epoch });
     }
 
     fn become_follower(&self, leader: i32, effects: &mut PartitionEffects) -> ReplicaRole {

@@ -104,6 +104,12 @@ struct ProduceWaiter {
     follower_acks_received: u32,
 }
 
+impl ProduceWaiter {
+    fn settle(self, outcome: ProduceWaitOutcome) {
+        self.pending_produce.settle_partition(self.outcome_index, outcome);
+    }
+}
+
 #[derive(Debug)]
 struct FetchWatcher {
     wake_past_offset: i64,
@@ -203,9 +209,7 @@ impl WaitingRequests {
             });
         let keys: Vec<ProduceWaiterKey> = reached.map(|(key, _)| *key).collect();
         for waiter in keys.iter().filter_map(|key| self.produce_waiters.remove(key)) {
-            waiter
-                .pending_produce
-                .settle_partition(waiter.outcome_index, ProduceWaitOutcome::AcksMet);
+            waiter.settle(ProduceWaitOutcome::AcksMet);
         }
     }
 
@@ -231,18 +235,14 @@ impl WaitingRequests {
     pub(crate) fn fail_all_waiters(&mut self) {
         self.reserved_waiter_keys.clear();
         for waiter in std::mem::take(&mut self.produce_waiters).into_values() {
-            waiter
-                .pending_produce
-                .settle_partition(waiter.outcome_index, ProduceWaitOutcome::LeadershipLost);
+            waiter.settle(ProduceWaitOutcome::LeadershipLost);
         }
     }
 
     /// Fails the waiters for records beyond the offset `durable`, because the disk is full.
     pub(crate) fn fail_unwritten_waiters(&mut self, durable: i64) {
         for waiter in self.produce_waiters.split_off(&(durable + 1, 0)).into_values() {
-            waiter
-                .pending_produce
-                .settle_partition(waiter.outcome_index, ProduceWaitOutcome::DiskFull);
+            waiter.settle(ProduceWaitOutcome::DiskFull);
         }
     }
 
