@@ -62,17 +62,13 @@ impl BrokerChannel {
             host.net().dial(addr, timeout, DeliveryMode::Stream).await?.split();
         let pending_calls = Arc::new(Mutex::new(PendingCalls::default()));
         let task = thread.spawn("channel", read_responses(receiver, pending_calls.clone()));
-        let client = client.into();
-        let sender = Mutex::new(sender);
-        let reader = CancelOnDrop(vec![task]);
-        Ok(BrokerChannel {
-            inner: Arc::new(ChannelShared {
-                _reader_task: reader,
-                client_id: client,
-                sender,
-                pending_calls,
-            }),
-        })
+        let inner = ChannelShared {
+            _reader_task: CancelOnDrop(vec![task]),
+            client_id: client.into(),
+            sender: Mutex::new(sender),
+            pending_calls,
+        };
+        Ok(BrokerChannel { inner: Arc::new(inner) })
     }
 
     /// Closes the channel if sent data stays unacknowledged by the peer host for `timeout`.

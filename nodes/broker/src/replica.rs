@@ -121,22 +121,15 @@ impl Replica {
         let partition = Partition::new(partition_id.clone(), common.rules, log.start_offset());
         let state =
             Mutex::new(ReplicaState { partition, waiting_requests: WaitingRequests::default() });
-        let context = common.clone();
-        let gate = RwLock::new(());
-        let batch_size_limits = Mutex::new(SizeLimits::from_settings(own));
-        let replica = Arc::new_cyclic(|me: &Weak<Replica>| {
-            let weak_self = me.clone();
-            let begun = Notify::new();
-            Replica {
-                partition_id,
-                log,
-                context,
-                weak_self,
-                state,
-                batch_size_limits,
-                role_lock: gate,
-                log_start_notify: begun,
-            }
+        let replica = Arc::new_cyclic(|me: &Weak<Replica>| Replica {
+            partition_id,
+            log,
+            context: common.clone(),
+            weak_self: me.clone(),
+            state,
+            batch_size_limits: Mutex::new(SizeLimits::from_settings(own)),
+            role_lock: RwLock::new(()),
+            log_start_notify: Notify::new(),
         });
         let _ = replica_slot.set(Arc::downgrade(&replica));
         // Reapply the policy now that the progress callback can reach the replica.
@@ -657,12 +650,10 @@ impl Replica {
         self.log.truncate(end).await?;
         let mut state = self.state.lock();
         state.partition.on_truncate(self.log.end_offset());
-        let partition_id = self.partition_id.clone();
-        let epoch = state.partition.leader_epoch();
         self.context.host.emit(Event::Truncated {
-            place: partition_id,
+            place: self.partition_id.clone(),
             end: self.log.end_offset(),
-            epoch,
+            epoch: state.partition.leader_epoch(),
         });
         Ok(())
     }

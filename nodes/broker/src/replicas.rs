@@ -47,15 +47,12 @@ pub(crate) struct ReplicaManager {
 impl ReplicaManager {
     /// Creates an empty set of replicas.
     pub(crate) fn new(context: Arc<ReplicaContext>, own: &BrokerSettings) -> ReplicaManager {
-        let by_topic = Mutex::default();
-        let fetchers = Mutex::default();
-        let followed = Notify::new();
         ReplicaManager {
             context,
             settings: own.clone(),
-            by_topic,
-            fetchers,
-            metadata_applied_notify: followed,
+            by_topic: Mutex::default(),
+            fetchers: Mutex::default(),
+            metadata_applied_notify: Notify::new(),
         }
     }
 

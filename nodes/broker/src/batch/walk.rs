@@ -129,24 +129,16 @@ fn read_varint_max_4_bytes(bytes: &[u8], at: &mut usize) -> Option<i64> {
 
 impl<F: FnMut(&ParsedRecord)> RecordParser<F> {
     fn new(declared_count: i32, on_record: F) -> RecordParser<F> {
-        let next_field = NextRecordField::Length;
-        let partial_varint = (0, 0);
-        let current_record = ParsedRecord::default();
-        let allows_offset_gaps = false;
-        let consumed_bytes = 0;
-        let record_bytes_left = 0;
-        let bytes_to_skip = 0;
-        let headers_left = 0;
         RecordParser {
             declared_count,
-            allows_offset_gaps,
-            current_record,
-            consumed_bytes,
-            next_field,
-            record_bytes_left,
-            bytes_to_skip,
-            partial_varint,
-            headers_left,
+            allows_offset_gaps: false,
+            current_record: ParsedRecord::default(),
+            consumed_bytes: 0,
+            next_field: NextRecordField::Length,
+            record_bytes_left: 0,
+            bytes_to_skip: 0,
+            partial_varint: (0, 0),
+            headers_left: 0,
             on_record,
         }
     }

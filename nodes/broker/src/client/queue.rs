@@ -176,22 +176,16 @@ impl ProducerQueues {
         if let Some(at) = self.partitions.iter().position(|l| l.partition == *partition_id) {
             return at;
         }
-        let partition = partition_id.clone();
-        let batches = VecDeque::new();
-        let leader = None;
-        let producer_id_and_epoch = None;
-        let in_flight_indices = Vec::new();
-        let queue = PartitionQueue {
-            partition,
-            leader,
+        self.partitions.push(PartitionQueue {
+            partition: partition_id.clone(),
+            leader: None,
             submitted_records: 0,
-            batches,
-            in_flight_indices,
-            producer_id_and_epoch,
+            batches: VecDeque::new(),
+            in_flight_indices: Vec::new(),
+            producer_id_and_epoch: None,
             next_sequence: 0,
             needs_epoch_bump: false,
-        };
-        self.partitions.push(queue);
+        });
         self.partitions.len() - 1
     }
 

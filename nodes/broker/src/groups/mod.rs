@@ -84,17 +84,12 @@ impl GroupCoordinator {
         control: &ControlPlane,
         initial_delay: Duration,
     ) -> GroupCoordinator {
-        let state = Mutex::new(GroupCoordinatorState::new(initial_delay, control.bugs()));
-        let timer_wakeup = Notify::new();
-        let thread = host.thread("control");
-        let host = host.clone();
-        let control_plane = control.clone();
         GroupCoordinator(Arc::new(GroupCoordinatorShared {
-            host,
-            thread,
-            control_plane,
-            state,
-            timer_wakeup,
+            host: host.clone(),
+            thread: host.thread("control"),
+            control_plane: control.clone(),
+            state: Mutex::new(GroupCoordinatorState::new(initial_delay, control.bugs())),
+            timer_wakeup: Notify::new(),
             entry_settled: Notify::new(),
         }))
     }

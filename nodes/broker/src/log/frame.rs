@@ -114,17 +114,14 @@ pub(crate) fn is_unknown_frame_kind(salt: u32, bytes: &[u8]) -> bool {
 impl SegmentHeader {
     /// Encodes the segment header.
     pub(crate) fn encode(&self) -> [u8; HEADER_OR_MARKER_LEN] {
-        let durable_bytes_or_salt = u64::from(self.salt);
-        encode_segment_frame(
-            0,
-            &SegmentFrameFields {
-                next_offset: self.base_offset,
-                kind: FRAME_KIND_HEADER,
-                headers_or_partition_crc: self.partition_crc,
-                durable_bytes_or_salt,
-                marker_position: 0,
-            },
-        )
+        let fields = SegmentFrameFields {
+            next_offset: self.base_offset,
+            kind: FRAME_KIND_HEADER,
+            headers_or_partition_crc: self.partition_crc,
+            durable_bytes_or_salt: u64::from(self.salt),
+            marker_position: 0,
+        };
+        encode_segment_frame(0, &fields)
     }
 
     /// Decodes the header from the first bytes of a segment file.
@@ -142,18 +139,14 @@ impl SegmentHeader {
 impl DurabilityMarker {
     /// Encodes the marker for a segment with the given salt.
     pub(crate) fn encode(&self, salt: u32) -> [u8; HEADER_OR_MARKER_LEN] {
-        let next_offset = self.next_offset;
-        let headers_or_partition_crc = self.batch_prefixes_crc;
-        encode_segment_frame(
-            salt,
-            &SegmentFrameFields {
-                next_offset,
-                kind: FRAME_KIND_MARKER,
-                headers_or_partition_crc,
-                durable_bytes_or_salt: self.durable_bytes,
-                marker_position: self.file_position,
-            },
-        )
+        let fields = SegmentFrameFields {
+            next_offset: self.next_offset,
+            kind: FRAME_KIND_MARKER,
+            headers_or_partition_crc: self.batch_prefixes_crc,
+            durable_bytes_or_salt: self.durable_bytes,
+            marker_position: self.file_position,
+        };
+        encode_segment_frame(salt, &fields)
     }
 
     /// Decodes a marker that was read at position `at` of a segment with the given salt.

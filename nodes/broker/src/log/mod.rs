@@ -198,13 +198,10 @@ impl LogShared {
         );
         let mut state = state.with_memory_reservation(claim);
         state.policy = LogRetentionPolicy::from_broker_settings(settings);
-        let partition_id = partition_id.clone();
-        let start = state.start_offset;
-        let end = state.end_offset;
         host.emit(BrokerEvent::LogOpened {
-            place: partition_id,
-            start,
-            end,
+            place: partition_id.clone(),
+            start: state.start_offset,
+            end: state.end_offset,
             torn,
             read: replayed_state.batches_read,
         });

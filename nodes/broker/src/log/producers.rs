@@ -70,14 +70,8 @@ fn advance_sequence(sequence: i32, count: i32) -> i32 {
 impl ProducerTable {
     /// Creates an empty table that tracks up to `limit` producers.
     pub(crate) fn new(limit: u64, injected_bugs: InjectedBugs) -> ProducerTable {
-        let limit = usize::try_from(limit.max(1)).unwrap_or(usize::MAX);
-        ProducerTable {
-            may_be_incomplete: false,
-            capacity: limit,
-            injected_bugs,
-            by_id: BTreeMap::new(),
-            by_last_offset: BTreeMap::new(),
-        }
+        let capacity = usize::try_from(limit.max(1)).unwrap_or(usize::MAX);
+        ProducerTable { capacity, injected_bugs, ..ProducerTable::default() }
     }
 
     /// Whether no producer is tracked.

@@ -68,13 +68,11 @@ pub(crate) fn partition_name_crc(partition_id: &PartitionId) -> u32 {
 impl Segment {
     /// Creates an empty segment, which holds only its header.
     pub(crate) fn new(base_offset: i64, salt: u32) -> Segment {
-        let file_len = super::frame::HEADER_OR_MARKER_LEN as u64;
-        let max_timestamp = i64::MIN;
         Segment {
             base_offset,
             end_offset: base_offset,
-            file_len,
-            max_timestamp,
+            file_len: super::frame::HEADER_OR_MARKER_LEN as u64,
+            max_timestamp: i64::MIN,
             salt,
             index_entries: Vec::new(),
         }

@@ -63,13 +63,11 @@ fn corrupt_start_file_error(partition_id: &PartitionId) -> io::Error {
 impl LogStartCheckpoint {
     /// Captures the state of a replay that has reached `base`.
     fn from_replay(replay: &ReplayedLogState, start_offset: i64, base: i64) -> LogStartCheckpoint {
-        let preceding_epoch = replay.epochs.latest_entry();
-        let incomplete = replay.producers.may_be_incomplete;
         LogStartCheckpoint {
             start_offset,
             first_segment_base: base,
-            preceding_epoch,
-            producers_incomplete: incomplete,
+            preceding_epoch: replay.epochs.latest_entry(),
+            producers_incomplete: replay.producers.may_be_incomplete,
             encoded_producers: replay.producers.encode(),
         }
     }

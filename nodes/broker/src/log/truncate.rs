@@ -203,7 +203,7 @@ impl LogShared {
         replayed: &ReplayedSegment,
         truncates_files: bool,
     ) -> io::Result<()> {
-        let ReplayedSegment { segment, batch_prefixes_crc: stamps, .. } = replayed;
+        let segment = &replayed.segment;
         let name = segment_path(&writer.partition_id, segment.base_offset);
         let file = writer.disk.open(&name, host::OpenMode::Existing).await?;
         if truncates_files {
@@ -211,16 +211,13 @@ impl LogShared {
             file.truncate(segment.file_len).await?;
         }
         file.sync(LOG_IO_CLASS).await?;
-        let file_len = segment.file_len;
-        let salt = segment.salt;
-        let stamps = *stamps;
         writer.active_segment = Some(ActiveSegment {
             file,
-            salt,
-            file_len,
-            durable_bytes: file_len,
+            salt: segment.salt,
+            file_len: segment.file_len,
+            durable_bytes: segment.file_len,
             marker_confirmed_bytes: 0,
-            batch_prefixes_crc: stamps,
+            batch_prefixes_crc: replayed.batch_prefixes_crc,
         });
         Ok(())
     }

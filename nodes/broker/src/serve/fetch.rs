@@ -251,14 +251,11 @@ impl PendingFetch<'_> {
         first: bool,
     ) -> (FetchedPartition, bool) {
         let RequestedPartition { replica, params } = requested;
-        let high_watermark = -1;
-        let log_start_offset = -1;
-        let none = FetchedPartition::default();
         let mut out = FetchedPartition {
             partition: params.partition,
-            high_watermark,
-            log_start_offset,
-            ..none
+            high_watermark: -1,
+            log_start_offset: -1,
+            ..FetchedPartition::default()
         };
         let found =
             replica.as_ref().map(|replica| (replica, self.lookup_fetch_offset(replica, params)));
