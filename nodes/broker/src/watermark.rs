@@ -22,6 +22,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::unit::nanos;
 use host::{Host, Mono, Mutex, Reservation, Thread, Work};
 use tokio::sync::{Notify, oneshot};
 
@@ -167,8 +168,7 @@ impl<M: WatermarkMetadataStore> WatermarkPropagator<M> {
 impl<M: WatermarkMetadataStore> WatermarkPropagatorShared<M> {
     /// Emits `WatermarkNoted` with the duration of the blocking part of the update.
     fn emit_updated(&self, partition_id: PartitionId, end: i64, started_at: Mono) {
-        let elapsed = self.host.now().since(started_at);
-        let ns = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
+        let ns = nanos(self.host.now().since(started_at));
         self.host.emit(BrokerEvent::WatermarkNoted { place: partition_id, end, ns });
     }
 

@@ -8,6 +8,7 @@
 
 use std::io::Write;
 
+use bytes::Buf;
 use lz4_flex::block::{DecompressError, decompress_into_with_dict};
 use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
@@ -144,7 +145,5 @@ fn read_sequence_len(nibble: u8, rest: &mut &[u8]) -> Option<usize> {
 }
 
 fn read_u32(rest: &mut &[u8]) -> Result<u32, BatchError> {
-    let (word, tail) = rest.split_first_chunk::<4>().ok_or(MALFORMED_FRAME)?;
-    *rest = tail;
-    Ok(u32::from_le_bytes(*word))
+    rest.try_get_u32_le().map_err(|_| MALFORMED_FRAME)
 }
