@@ -181,14 +181,8 @@ impl Cluster {
     ) -> io::Result<BrokerChannel> {
         let addr =
             self.shared.cache.lock().brokers.get(&node).cloned().ok_or(io::ErrorKind::NotFound)?;
-        BrokerChannel::connect(
-            &self.shared.host,
-            thread,
-            &addr,
-            self.shared.host.name(),
-            CONNECT_TIMEOUT,
-        )
-        .await
+        let host = &self.shared.host;
+        BrokerChannel::connect(host, thread, &addr, host.name(), CONNECT_TIMEOUT).await
     }
 
     /// Adds a topic to those whose metadata is requested.
