@@ -36,6 +36,11 @@ impl Error {
         Error { exit_code: exit::DATA, message: text.into() }
     }
 
+    /// Like [`Error::invalid_data`], with the file or directory before the message.
+    pub(crate) fn invalid_at(path: &Path, why: impl fmt::Display) -> Error {
+        Error::invalid_data(format!("{}: {why}", path.display()))
+    }
+
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
     pub(crate) fn of_run(context: &str, error: &RunError) -> Error {
@@ -51,9 +56,7 @@ impl Error {
     /// An error for an input file that could not be read, or is not valid text.
     pub fn unreadable_input(path: &Path, error: &std::io::Error) -> Error {
         match error.kind() {
-            std::io::ErrorKind::InvalidData => {
-                Error::invalid_data(format!("{}: {error}", path.display()))
-            }
+            std::io::ErrorKind::InvalidData => Error::invalid_at(path, error),
             _ => Error::io(path, error),
         }
     }

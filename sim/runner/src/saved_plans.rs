@@ -255,7 +255,7 @@ impl PlanReplayer<'_> {
         let started = Instant::now();
         let is_late = || started.elapsed() >= self.timeout;
         let run = run_until(&self.scenario, self.session.registry, &options, &is_late)
-            .map_err(|why| error_with_plan_path(self.plan_path, Error::of_run("", &why)))?;
+            .map_err(|why| Error::invalid_at(self.plan_path, why))?;
         run.map(|run| run.outcome).ok_or_else(|| {
             let text = format!(
                 "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
@@ -317,10 +317,6 @@ fn extra_interleaving_count(expect: &ExpectedOutcome, changed: bool, real_failur
     }
 }
 
-fn error_with_plan_path(file: &Path, error: Error) -> Error {
-    Error::invalid_data(format!("{}: {}", file.display(), error.message))
-}
-
 /// Replays one saved plan and classifies the result.
 fn replay_saved_plan(
     session: &Session,
@@ -341,10 +337,10 @@ fn replay_saved_plan(
     };
     let scenario = session
         .load_scenario(scenario_name, &overrides.settings)
-        .map_err(|why| error_with_plan_path(&file, why))?;
+        .map_err(|why| Error::invalid_at(&file, why))?;
     let seed = plan.seed.or(Some(0));
     let options = session.run_options(&scenario, seed, &overrides, Trace::Off);
-    let options = options.map_err(|why| error_with_plan_path(&file, why))?;
+    let options = options.map_err(|why| Error::invalid_at(&file, why))?;
     let options = Options { plan: Some(plan.clone()), ..options };
     let current = current_dependency_hashes(&session.project_root(), &scenario)?;
     let stale = changed_dependencies(&expected_failure.envelope, &current);

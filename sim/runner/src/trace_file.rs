@@ -72,7 +72,7 @@ pub fn read_trace_file(path: &Path) -> Result<Vec<DigestEntry>, Error> {
         entries.push(entry);
     }
     if entries.is_empty() {
-        return Err(Error::invalid_data(format!("{}: the trace file is empty", path.display())));
+        return Err(Error::invalid_at(path, "the trace file is empty"));
     }
     Ok(entries)
 }

@@ -32,9 +32,7 @@ pub(super) fn read_lines(
 ) -> Result<impl Iterator<Item = Result<RawLine, Error>>, Error> {
     let to_error = |error: io::Error| match error.kind() {
         // The gzip decoder reports corrupt input with these error kinds.
-        ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
-            Error::invalid_data(format!("{}: {error}", path.display()))
-        }
+        ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => Error::invalid_at(path, error),
         _ => Error::unreadable_input(path, &error),
     };
     let mut text = open_history_file(path, idle).map_err(to_error)?;

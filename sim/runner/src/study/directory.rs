@@ -78,11 +78,9 @@ impl StudyStore {
         let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
         if !is_same_build && on_mismatch != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
             check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;
-            let dir = dir.display();
-            return Err(Error::invalid_data(format!(
-                "{dir}: contains results from a different build; choose another --out, or \
-                 discard them with --fresh"
-            )));
+            let text = "contains results from a different build; choose another --out, or \
+                        discard them with --fresh";
+            return Err(Error::invalid_at(dir, text));
         }
         let (stored_rows, damaged) = parse_rows(&bytes);
         let (rows, corrupt_lines, foreign) = if is_same_build {

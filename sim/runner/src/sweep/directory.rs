@@ -31,8 +31,7 @@ pub fn open_sweep_directory(
     manifest: &SweepManifest,
     on_mismatch: OnResultsMismatch,
 ) -> Result<OpenedSweepDirectory, Error> {
-    let no_sweep_error =
-        || Error::invalid_data(format!("{}: there is no sweep to resume", dir.display()));
+    let no_sweep_error = || Error::invalid_at(dir, "there is no sweep to resume");
     if on_mismatch == OnResultsMismatch::RequireExisting && !dir.is_dir() {
         return Err(no_sweep_error());
     }
@@ -67,7 +66,7 @@ pub fn open_sweep_directory(
              which cannot be mixed with new results; use `merge` to summarise them, or start \
              over by choosing another --out or deleting the directory"
         };
-        return Err(Error::invalid_data(format!("{}: {why}", dir.display())));
+        return Err(Error::invalid_at(dir, why));
     }
     let (result_lines_by_seed, corrupt_lines) =
         if same_inputs { parse_results_by_seed(&bytes) } else { (LinesBySeed::new(), 0) };
@@ -89,11 +88,9 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
     let manifest = serde_json::from_slice(&bytes).map_err(|_| {
-        Error::invalid_data(format!(
-            "{}: missing or invalid; a sweep's directory needs this file, which records the build, \
-             scenario and seeds",
-            path.display()
-        ))
+        let text = "missing or invalid; a sweep's directory needs this file, which records the \
+                    build, scenario and seeds";
+        Error::invalid_at(&path, text)
     })?;
     let (lines, damaged) =
         parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());

@@ -122,7 +122,7 @@ fn check_build_and_scenario(
         None if stored.same_inputs(local) => {}
         None => {
             let text = "the scenario or plan has changed since this sweep was run";
-            return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
+            return Err(Error::invalid_at(dir, text));
         }
     }
     Ok(other)
@@ -144,15 +144,14 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
         if manifest.listed.is_some() {
             let text = "a sweep that used --seeds-from cannot be merged, because its seeds are not a \
                  range";
-            return Err(Error::invalid_data(format!("{}: {text}", dir.display())));
+            return Err(Error::invalid_at(dir, text));
         }
         if damaged > 0 {
             let corrupt = host::human::count_with_noun(damaged, "corrupt lines");
             session.emit_diagnostic(&format!("{}: skipped {corrupt}\n", dir.display()));
         }
-        let range = parse_seed_range(&manifest.sweep.seeds).map_err(|why| {
-            Error::invalid_data(format!("{}: invalid envelope.json: {why}", dir.display()))
-        })?;
+        let range = parse_seed_range(&manifest.sweep.seeds)
+            .map_err(|why| Error::invalid_at(dir, format!("invalid envelope.json: {why}")))?;
         let parsed_shard = parse_shard(&manifest.sweep.shard);
         let part =
             (dir.clone(), SeedSet::from_range(range.clone(), parsed_shard.unwrap_or_default()));
@@ -168,11 +167,10 @@ fn read_and_combine_sweeps(session: &Session, dirs: &[PathBuf]) -> Result<Merged
         };
         if !union.envelope.same_inputs(&manifest) {
             let first = union.sweep_dirs[0].0.display();
-            let dir = dir.display();
-            return Err(Error::invalid_data(format!(
-                "{dir}: cannot be merged with {first}, because the build, scenario or options \
-                 differ"
-            )));
+            let text = format!(
+                "cannot be merged with {first}, because the build, scenario or options differ"
+            );
+            return Err(Error::invalid_at(dir, text));
         }
         union.sweep_dirs.push(part);
         let merged_range = &mut union.seeds.range;
