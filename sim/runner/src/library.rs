@@ -249,10 +249,7 @@ impl Library {
     fn read_title(&self, dir: &str, builtin: &[EmbeddedFile], name: &str) -> Option<String> {
         let (file, text) = self.read_named(dir, builtin, name).ok()?;
         let doc = TomlDoc::parse(&file, &text, "").ok()?;
-        match &doc.get("title")?.value {
-            RawValue::One(title) => Some(title.clone()),
-            RawValue::Many(_) => None,
-        }
+        machine::scalar_value(&doc, "title")
     }
 
     /// Returns the file name and text of the entry `name` in a subdirectory.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::settings::suggest_spelling;
-use host::text::{self, is_toml};
+use host::text;
 use seed::history::Trace;
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
@@ -17,7 +17,7 @@ use seed::scenario::Scenario;
 use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::error::{Error, join_problems};
-use crate::library::{Library, configured_state_dir};
+use crate::library::{Library, configured_state_dir, prefer_sibling_file};
 use crate::preflight::check_machine_for;
 use crate::seeds::seed_or_default;
 
@@ -101,13 +101,8 @@ impl Session {
     /// Whether `scenario`, loaded as `name_or_path`, is the fix of the scenario that it is `like`.
     pub fn is_fix_scenario(&self, name_or_path: &str, scenario: &Scenario) -> bool {
         let like = &scenario.head.like.0;
-        let file = if is_toml(like) { like.clone() } else { format!("{like}.toml") };
-        let adjacent = Path::new(name_or_path).with_file_name(file);
-        let base = if is_toml(name_or_path) && adjacent.is_file() {
-            adjacent.display().to_string()
-        } else {
-            like.clone()
-        };
+        let mut base = like.clone();
+        prefer_sibling_file(name_or_path, &mut base);
         let fix = self.load_scenario(&base, &[]).and_then(|base| self.load_fix_scenario(&base));
         !like.is_empty() && fix.is_ok_and(|fix| fix.is_some_and(|fix| fix.name == scenario.name))
     }

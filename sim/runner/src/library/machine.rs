@@ -59,11 +59,10 @@ impl Library {
     /// # Errors
     /// Fails if a file is missing, unreadable or invalid.
     pub fn profile(&self, name: &str) -> Result<TomlDoc, LoadError> {
-        let doc = TomlDoc::default();
+        let profile = self.load_profile_file(&TomlDoc::default(), "", name)?;
         if name.starts_with(MEASURED_COSTS_FILE_PREFIX) {
-            return self.load_profile_file(&doc, "", name);
+            return Ok(profile);
         }
-        let profile = self.load_profile_file(&doc, "", name)?;
         self.with_measured_costs(profile)
     }
 
@@ -153,7 +152,7 @@ fn validate_measured_costs(measured: &TomlDoc) -> Result<(), LoadError> {
     Ok(())
 }
 
-pub(super) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
+pub(crate) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
     match &doc.get(key)?.value {
         RawValue::One(name) => Some(name.clone()),
         RawValue::Many(_) => None,

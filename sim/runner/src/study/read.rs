@@ -13,9 +13,10 @@ use host::unit::{parse_duration, parse_size};
 use super::column::Column;
 use super::definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
 use super::design::{CELLS_MAX, Param, StudyDesign};
+use crate::library::machine::scalar_value;
 use crate::library::{Library, LoadError, prefer_sibling_file};
 use seed::check::MetricUnit;
-use seed::doc::{Problem, RawValue, SettingsReader, TomlDoc};
+use seed::doc::{Problem, SettingsReader, TomlDoc};
 use seed::registry::Registry;
 use seed::scenario::Compare;
 
@@ -93,10 +94,7 @@ impl Library {
     /// Returns the value of a key for which `Study` has no field.
     fn study_key(&self, name_or_path: &str, key: &str) -> Option<String> {
         let (_, file, text) = self.read_study_file(name_or_path).ok()?;
-        match &TomlDoc::parse(&file, &text, "").ok()?.get(key)?.value {
-            RawValue::One(value) if !value.is_empty() => Some(value.clone()),
-            _ => None,
-        }
+        scalar_value(&TomlDoc::parse(&file, &text, "").ok()?, key).filter(|value| !value.is_empty())
     }
 }
 
