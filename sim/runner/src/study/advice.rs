@@ -251,38 +251,26 @@ impl StudyTable {
             return no_recommendation(reason);
         }
         let label = self.distinguishing_label(study, best, group, &recommend.by);
-        let mut text = format!("{prefix}{label}.");
+        let mut sentences = vec![format!("{prefix}{label}.")];
         if let Some(failure) = context.failure {
             let price = recommend.price.filter(|price| !context.is_lower_bound(best, *price));
             let rule = RecommendationRule { price, ..recommend.clone() };
-            for sentence in self.describe_cost_and_residual_risk(study, &rule, failure, best) {
-                text.push_str(&format!(" {sentence}"));
-            }
+            sentences.extend(self.describe_cost_and_residual_risk(study, &rule, failure, best));
         }
         let described = recommend.gain.filter(|_| context.failure.is_some());
-        for caveat in self.marginal_constraint_notes(study, best, described) {
-            text.push_str(&format!(" {caveat}"));
-        }
+        sentences.extend(self.marginal_constraint_notes(study, best, described));
         let others: Vec<usize> = ranked[1..].iter().map(|(_, cell)| *cell).collect();
         let is_tied = |i: &usize| self.may_be_equal(column, best, *i);
         let as_good: Vec<usize> = others.iter().copied().filter(is_tied).collect();
         if !as_good.is_empty() {
-            text.push_str(&format!(
-                " {}",
-                self.describe_ties(study, recommend, (best, &as_good), group)
-            ));
+            sentences.push(self.describe_ties(study, recommend, (best, &as_good), group));
         } else if let Some(next) = others.first() {
-            text.push_str(&format!(
-                " {}",
-                self.describe_runner_up_margin(study, recommend, (best, *next), group)
-            ));
+            sentences.push(self.describe_runner_up_margin(study, recommend, (best, *next), group));
         }
         for row in &recommend.against {
-            if let Some(step) = self.describe_tradeoff(study, recommend, context, row, best) {
-                text.push_str(&format!(" {step}"));
-            }
+            sentences.extend(self.describe_tradeoff(study, recommend, context, row, best));
         }
-        Advice { group: names, cell: Some(best), as_good, text }
+        Advice { group: names, cell: Some(best), as_good, text: sentences.join(" ") }
     }
 
     /// Estimates the mean of `to` minus the mean of `from` in a column, paired by seed.
@@ -469,14 +457,11 @@ impl StudyTable {
         }
         let broken = self.violated_constraints(study, from);
         let broken: Vec<&str> = broken.iter().map(|c| c.text.as_str()).collect();
+        let mut text = format!("Going from {a} to {b} {}", parts.join(" and "));
         if !broken.is_empty() {
-            return Some(format!(
-                "Going from {a} to {b} {}; {a} violates {}.",
-                parts.join(" and "),
-                broken.join(", ")
-            ));
+            text += &format!("; {a} violates {}", broken.join(", "));
         }
-        Some(format!("Going from {a} to {b} {}.", parts.join(" and ")))
+        Some(text + ".")
     }
 
     fn describe_cost(
@@ -487,21 +472,16 @@ impl StudyTable {
     ) -> Option<String> {
         let name = study.columns[column].prose_name();
         let gap = self.paired_difference(column, from, to)?;
+        let change = self.format_estimate(study, column, gap, PlusSign::Shown);
         Some(if gap.value == 0.0 && !gap.has_interval() {
             format!("leaves {name} unchanged")
         } else if self.may_be_equal(column, from, to) {
-            let change = self.format_estimate(study, column, gap, PlusSign::Shown);
             format!("does not change {name} significantly ({change})")
         } else if gap.value > 0.0 {
-            format!(
-                "changes {name} by {}",
-                self.format_estimate(study, column, gap, PlusSign::Shown)
-            )
+            format!("changes {name} by {change}")
         } else {
-            format!(
-                "reduces {name} by {}",
-                self.format_estimate(study, column, gap.negated(), PlusSign::Omitted)
-            )
+            let saving = self.format_estimate(study, column, gap.negated(), PlusSign::Omitted);
+            format!("reduces {name} by {saving}")
         })
     }
 

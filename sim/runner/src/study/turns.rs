@@ -57,13 +57,11 @@ impl StudyTable {
             (_, 0) => return "no cell has a value for this metric".into(),
             (0, 1) => return "it is not met".into(),
             (1, 1) => return "it is met".into(),
-            (0, _) => return format!("it is met in 0 of {total} cells"),
-            (_, _) if met == total => return format!("it is met in {total} of {total} cells"),
             _ => {}
         }
-        let mixed = format!("it is met in {met} of {total} cells");
-        if depth == 0 {
-            return mixed;
+        let summary = format!("it is met in {met} of {total} cells");
+        if met == 0 || met == total || depth == 0 {
+            return summary;
         }
         let parts = |param: usize| {
             let mut parts: Vec<(&str, Vec<usize>)> = Vec::new();
@@ -85,18 +83,17 @@ impl StudyTable {
         let best = (0..study.params.len())
             .min_by(|a, b| impurity_after_split(a).total_cmp(&impurity_after_split(b)));
         let Some(best) = best.filter(|best| impurity_after_split(best) < impurity(cells)) else {
-            return mixed;
+            return summary;
         };
         let name = study.params[best].name.replace('_', " ");
         let descriptions = |(value, part): (&str, Vec<usize>)| {
             let rest = self.describe_decision_tree(study, bound, &part, depth - 1);
             format!("with {name} {} {rest}", humanise_param_value(value))
         };
-        let separator = if depth == DECISION_TREE_DEPTH_MAX { "; " } else { ", " };
         let descriptions: Vec<String> = parts(best).into_iter().map(descriptions).collect();
         match depth {
-            DECISION_TREE_DEPTH_MAX => descriptions.join(separator),
-            _ => format!("{mixed} ({})", descriptions.join(separator)),
+            DECISION_TREE_DEPTH_MAX => descriptions.join("; "),
+            _ => format!("{summary} ({})", descriptions.join(", ")),
         }
     }
 
