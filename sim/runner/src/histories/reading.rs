@@ -153,10 +153,7 @@ impl<'a> HistoryReader<'a> {
         {
             let report = recording.watch(self.options);
             if let Some(report) = report.map_err(|why| self.file_error(&why))? {
-                self.emit(HistoryCheckOutcome::GeneralVerdict(
-                    &Value::from(self.file_name.as_str()),
-                    &report,
-                ));
+                self.emit_file_verdict(&report);
             }
         }
         Ok(self.tally.violated > 0)
@@ -184,10 +181,7 @@ impl<'a> HistoryReader<'a> {
             }
             Some(recording) => {
                 let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
-                self.emit(HistoryCheckOutcome::GeneralVerdict(
-                    &Value::from(self.file_name.as_str()),
-                    &report,
-                ));
+                self.emit_file_verdict(&report);
                 Ok(())
             }
         }
@@ -196,6 +190,10 @@ impl<'a> HistoryReader<'a> {
     fn emit(&mut self, event: HistoryCheckOutcome<'_>) {
         self.tally.add(event);
         (self.on_event)(event);
+    }
+
+    fn emit_file_verdict(&mut self, report: &recorded::Report) {
+        self.emit(HistoryCheckOutcome::GeneralVerdict(&Value::from(&*self.file_name), report));
     }
 
     fn file_error(&self, why: &str) -> Error {

@@ -82,6 +82,10 @@ struct FollowedFile {
 
 impl Read for FollowedFile {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let changed = |how: &str| {
+            let text = format!("the file was {how} while it was being watched");
+            io::Error::new(ErrorKind::InvalidData, text)
+        };
         let since = Instant::now();
         while !into.is_empty() && !self.idle_timeout.is_zero() {
             let read = self.file.read(into)?;
@@ -90,16 +94,10 @@ impl Read for FollowedFile {
             }
             let opened = self.file.metadata()?;
             if self.path.metadata().is_ok_and(|current| current.ino() != opened.ino()) {
-                return Err(io::Error::new(
-                    ErrorKind::InvalidData,
-                    "the file was replaced while it was being watched",
-                ));
+                return Err(changed("replaced"));
             }
             if opened.len() < self.file.stream_position()? {
-                return Err(io::Error::new(
-                    ErrorKind::InvalidData,
-                    "the file was truncated while it was being watched",
-                ));
+                return Err(changed("truncated"));
             }
             if since.elapsed() < self.idle_timeout {
                 std::thread::sleep(POLL_INTERVAL);
