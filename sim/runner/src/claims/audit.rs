@@ -70,9 +70,8 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     };
     for scenario in all {
         if let Some(name) = &scenario.claims.sibling_of
-            && !all.iter().any(|s| s.name == *name)
+            && let Some(why) = unknown_scenario_error(all, name)
         {
-            let why = unknown_name_error("scenario", name, all.iter().map(|s| s.name.as_str()));
             add_problem(scenario, "sibling_of", why);
         }
     }
@@ -99,14 +98,17 @@ pub fn audit(all: &[Arc<Scenario>], reports: &[String]) -> Vec<Problem> {
     problems
 }
 
+fn unknown_scenario_error(all: &[Arc<Scenario>], name: &str) -> Option<String> {
+    let names = || all.iter().map(|s| s.name.as_str());
+    names().all(|known| known != name).then(|| unknown_name_error("scenario", name, names()))
+}
+
 /// Checks that each row's name is unique, and that the report and scenarios it refers to exist.
 fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Vec<Problem>) {
     let mut seen: BTreeMap<String, &str> = BTreeMap::new();
     for row in all.iter().flat_map(|s| &s.claims.rows) {
         let mut add_problem = |text: String| {
-            let location = row.place.clone();
-            let key = "claim.row".to_string();
-            problems.push(Problem { place: location, key, text });
+            problems.push(Problem { place: row.place.clone(), key: "claim.row".into(), text });
         };
         if let Some(other) = seen.insert(row.name(), &row.place) {
             add_problem(format!("row `{}` is already claimed at {other}", row.name()));
@@ -120,12 +122,8 @@ fn check_claim_rows(all: &[Arc<Scenario>], reports: &[String], problems: &mut Ve
         }
         let SimulatedQuantity::Order(of, _) = &row.simulated else { continue };
         for name in of.iter().filter_map(|(scenario, _)| scenario.as_deref()) {
-            if !all.iter().any(|s| s.name == name) {
-                add_problem(unknown_name_error(
-                    "scenario",
-                    name,
-                    all.iter().map(|s| s.name.as_str()),
-                ));
+            if let Some(why) = unknown_scenario_error(all, name) {
+                add_problem(why);
             }
         }
     }
@@ -164,9 +162,8 @@ fn check_fitted_rows(all: &[Arc<Scenario>], problems: &mut Vec<Problem>) {
             }
             _ => continue,
         };
-        let location = row.place.clone();
-        let key = "claim.role".to_string();
-        problems.push(Problem { place: location, key, text: format!("`{}` {text}", row.name()) });
+        let text = format!("`{}` {text}", row.name());
+        problems.push(Problem { place: row.place.clone(), key: "claim.role".into(), text });
     }
 }
 

@@ -75,10 +75,8 @@ impl ReportLayout {
         let placed = layout.placeholder_rows();
         let mut problems = r.problems;
         for row in claimed.iter().filter(|row| !placed.contains(&row.row.as_str())) {
-            let location = row.place.clone();
-            let key = "claim.row".to_string();
             let text = format!("row `{}` is claimed, but has no placeholder in {file}", row.row);
-            problems.push(Problem { place: location, key, text });
+            problems.push(Problem { place: row.place.clone(), key: "claim.row".into(), text });
         }
         if problems.is_empty() { Ok(layout) } else { Err(problems) }
     }
