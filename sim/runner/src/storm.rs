@@ -85,29 +85,22 @@ pub struct StormConfig {
 
 /// The defaults for a well-known server, which is recognised by its program name.
 struct KnownServer {
-    program_name: &'static str,
+    program_names: &'static [&'static str],
     protocol: ClientProtocol,
     port: u16,
     /// A flag and value that the server needs to accept connections from other hosts.
     remote_access_flag: Option<[&'static str; 2]>,
 }
 
-const PROTECTED_MODE_OFF: Option<[&str; 2]> = Some(["--protected-mode", "no"]);
 const KNOWN_SERVERS: &[KnownServer] = &[
     KnownServer {
-        program_name: "redis-server",
+        program_names: &["redis-server", "valkey-server"],
         protocol: ClientProtocol::Redis,
         port: 6379,
-        remote_access_flag: PROTECTED_MODE_OFF,
+        remote_access_flag: Some(["--protected-mode", "no"]),
     },
     KnownServer {
-        program_name: "valkey-server",
-        protocol: ClientProtocol::Redis,
-        port: 6379,
-        remote_access_flag: PROTECTED_MODE_OFF,
-    },
-    KnownServer {
-        program_name: "memcached",
+        program_names: &["memcached"],
         protocol: ClientProtocol::Memcached,
         port: 11211,
         remote_access_flag: None,
@@ -234,9 +227,8 @@ impl StormConfig {
     }
 
     fn known_server(&self) -> Option<&'static KnownServer> {
-        KNOWN_SERVERS
-            .iter()
-            .find(|known| known.program_name == self.program_name() && self.application.is_none())
+        let known = KNOWN_SERVERS.iter().find(|it| it.program_names.contains(&self.program_name()));
+        known.filter(|_| self.application.is_none())
     }
 
     /// Returns a note for each `{name}` in the commands that looks like a mistyped placeholder.
