@@ -177,11 +177,7 @@ impl Library {
 
     /// The title of a report; `None` if its file cannot be read.
     pub fn report_title(&self, name: &str) -> Option<String> {
-        self.read_title(
-            self.reports_dir_name(),
-            &self.registry.documents,
-            self.registry.lookup_published_report(name).0,
-        )
+        read_title(self.report_layout_text(name))
     }
 
     /// The name of the reports directory, which may still be the legacy `documents`.
@@ -191,7 +187,7 @@ impl Library {
 
     /// The title of a scenario; `None` if its file cannot be read.
     pub fn scenario_title(&self, name: &str) -> Option<String> {
-        self.read_title("scenarios", &self.registry.scenarios, name)
+        read_title(self.read_named("scenarios", &self.registry.scenarios, name))
     }
 
     /// The node that a scenario runs. Unlike [`Self::load`], this does not validate the scenario, so
@@ -224,7 +220,7 @@ impl Library {
 
     /// The title of a study; `None` if its file cannot be read.
     pub fn study_title(&self, name: &str) -> Option<String> {
-        self.read_title("studies", &self.registry.studies, name)
+        read_title(self.read_named("studies", &self.registry.studies, name))
     }
 
     /// The text of a study's file.
@@ -244,12 +240,6 @@ impl Library {
         }
         let (file, text) = self.read_named("studies", &self.registry.studies, name_or_path)?;
         Ok((name_or_path.to_string(), file, text))
-    }
-
-    fn read_title(&self, dir: &str, builtin: &[EmbeddedFile], name: &str) -> Option<String> {
-        let (file, text) = self.read_named(dir, builtin, name).ok()?;
-        let doc = TomlDoc::parse(&file, &text, "").ok()?;
-        machine::scalar_value(&doc, "title")
     }
 
     /// Returns the file name and text of the entry `name` in a subdirectory.
@@ -491,6 +481,12 @@ fn expand_program_shorthand(doc: &mut TomlDoc) {
             LocatedValue { value: RawValue::One(text.to_string()), place: place.clone() },
         );
     }
+}
+
+/// Returns the `title` of a file that was loaded as its name and text.
+fn read_title(loaded: Result<(String, String), LoadError>) -> Option<String> {
+    let (file, text) = loaded.ok()?;
+    machine::scalar_value(&TomlDoc::parse(&file, &text, "").ok()?, "title")
 }
 
 /// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
