@@ -159,8 +159,7 @@ impl StudyTable {
 
     /// Whether a cell has measurements that meet every constraint.
     fn meets_constraints(&self, study: &Study, cell: usize) -> bool {
-        let is_met = |c: &Constraint| self.cells[cell].mean(c.column).is_some_and(|m| c.holds(m));
-        study.constraints.iter().all(is_met)
+        study.constraints.iter().all(|bound| self.cell_meets_bound(bound, cell))
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.

@@ -40,7 +40,7 @@ impl StudyTable {
         )
     }
 
-    fn cell_meets_bound(&self, bound: &Constraint, cell: usize) -> bool {
+    pub(super) fn cell_meets_bound(&self, bound: &Constraint, cell: usize) -> bool {
         self.cells[cell].mean(bound.column).is_some_and(|mean| bound.holds(mean))
     }
 
