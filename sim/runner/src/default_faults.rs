@@ -79,3 +79,17 @@ pub(crate) fn service_faults(load_end: Duration) -> [Table; 3] {
         once("address_change", "20ms..500ms"),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_faults_fit_the_cluster_and_the_duration() {
+        let faults = |host_count| default_faults(host_count, Duration::from_secs(7));
+        let is_partition = |fault: &Table| fault.get("kind").unwrap() == "network_partition";
+        assert!(faults(2).iter().any(is_partition));
+        assert!(!faults(1).iter().any(is_partition));
+        assert_eq!(faults(1)[0].get("when").unwrap(), "1s..7s");
+    }
+}

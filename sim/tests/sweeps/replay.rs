@@ -111,6 +111,18 @@ fn shortening_options(scenario: &str) -> &str {
     }
 }
 
+/// The test below runs in the release profile, and this one in the dev profile too.
+#[test]
+fn a_scenario_of_each_node_has_its_stored_digest() {
+    let stored = fs::read_to_string(project_root().join("sim/tests/golden/digests.txt")).unwrap();
+    for name in ["swarm_three", "swarm_groups", "stream_1000x1_original"] {
+        let line =
+            stored.lines().find_map(|line| line.strip_prefix(&format!("{name} 7 "))).unwrap();
+        let (digest, set) = line.split_once(' ').unwrap_or((line, ""));
+        assert_eq!(run_scenario(&format!("{name} --seed 7 {set}"))["digest"], digest, "{name}");
+    }
+}
+
 #[test]
 #[ignore = "slow tier"]
 fn every_build_and_machine_has_the_golden_digests() {
