@@ -37,8 +37,8 @@ pub struct CalibrateArgs {
 /// Measures and prints the costs.
 pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Error> {
     if cfg!(debug_assertions) {
-        let text =
-            "`calibrate` needs a release build; this debug build would measure unoptimised code";
+        let text = "`calibrate` needs a release build, such as `cargo run --release -- calibrate`; \
+                    this build would measure unoptimised code";
         return Err(Error::usage(text));
     }
     if let Some(path) = &args.out {
@@ -51,10 +51,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
         OutputFormat::Human => calibration::render_calibration(&costs),
     });
     if let Some(path) = &args.out {
-        write_atomically(
-            path,
-            &calibration::render_profile_toml(&costs, session.registry.launch_command()),
-        )?;
+        write_atomically(path, &calibration::render_profile_toml(&costs))?;
         print_stderr(&format!("costs written to {}\n", path.display()));
     }
     Ok(exit::OK)
