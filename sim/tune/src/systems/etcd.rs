@@ -10,8 +10,7 @@ use host::unit::Size;
 use kernel::profile::Hardware;
 
 use super::system::{
-    CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms,
-    timings_with_two_heartbeats,
+    CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, timing_grid,
 };
 use crate::machine::round_trip_at_quantile;
 use crate::machine::shape::P50_PPM;
@@ -25,7 +24,7 @@ pub const ETCD: TunableSystem = TunableSystem {
     name: "etcd",
     default_timing: etcd_timing(100, 1_000),
     value_size_max: Size(1_572_864),
-    timings_to_try: || timings_with_two_heartbeats(etcd_timing),
+    timings_to_try: || timing_grid(etcd_timing),
     parse_timing,
     setting_columns: |t| {
         vec![

@@ -9,7 +9,7 @@ use kernel::profile::Hardware;
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, parse_timeout_ms,
-    timings_with_two_heartbeats,
+    timing_grid,
 };
 use crate::machine::load::VALUE_BYTES_MAX;
 use crate::machine::shape::P50_PPM;
@@ -20,7 +20,7 @@ pub const WAVETANK_STORE: TunableSystem = TunableSystem {
     name: "store",
     default_timing: timing_from_ms(75, 150),
     value_size_max: Size(VALUE_BYTES_MAX),
-    timings_to_try: || timings_with_two_heartbeats(timing_from_ms),
+    timings_to_try: || timing_grid(timing_from_ms),
     parse_timing,
     setting_columns: |t| {
         vec![

@@ -55,7 +55,7 @@ impl RaftTiming {
 
 /// Returns `timing(heartbeat_ms, timeout_ms)` for each timeout to try, with 10 and with 5 heartbeats
 /// per timeout.
-pub fn timings_with_two_heartbeats(timing: fn(u64, u64) -> RaftTiming) -> Vec<RaftTiming> {
+pub fn timing_grid(timing: fn(u64, u64) -> RaftTiming) -> Vec<RaftTiming> {
     TIMEOUTS_TO_TRY_MS
         .into_iter()
         .flat_map(|ms| [timing(ms / 10, ms), timing(ms / 5, ms)])
