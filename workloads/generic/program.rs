@@ -310,8 +310,11 @@ impl WorkloadRun for ClientProgramLoad {
                 }
                 if client.host.now() >= deadline {
                     client.record_blocked_threads();
-                    if let Some(why) = lock(&transcript).contacts.unanswered() {
+                    let contacts = lock(&transcript).contacts.clone();
+                    if let Some(why) = contacts.unanswered() {
                         client.host.emit(ServiceEvent::Unanswered { why });
+                    } else if contacts.is_empty() {
+                        client.host.emit(ServiceEvent::FailedLocally);
                     }
                     return client.record_return(op, OpOutcome::Fail, 0, 0);
                 }

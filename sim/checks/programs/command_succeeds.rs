@@ -5,16 +5,19 @@
 //! The violation is reported at the end of the run, so that data loss is reported before the
 //! command failure that it causes. It is one of liveness if the servers did not answer. The engine
 //! reports a command that never exits.
+//!
+//! A command that cannot start a second time in any phase, even without faults, is a mistake in the
+//! test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use events::{HistoryEvent, ProgramEvent};
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::ViolationKind;
-use seed::internal::{ControlResult, ControlRun, ServiceEvent};
+use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
+use seed::internal::{ControlResult, ControlRun, ServerReaction, ServiceEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::availability::Availability;
@@ -56,9 +59,21 @@ struct CommandSucceeds {
     is_past_load: bool,
     /// The failure of the same seed without new clients.
     masked_failure: Option<Failure>,
+    /// The hosts whose new client failed before it contacted any server.
+    failed_restarts: BTreeSet<usize>,
+    /// Those of them whose read-back did too.
+    unstartable: BTreeSet<usize>,
+    /// Those on which it is the same without faults.
+    excused: BTreeSet<usize>,
 }
 
 type Failure = (Finding, ViolationKind);
+
+/// What a control run has shown.
+struct Control {
+    failure: Option<Failure>,
+    unstartable: BTreeSet<usize>,
+}
 
 impl CommandSucceeds {
     fn judge(&self, view: &CheckView<'_>, host: usize) -> Option<Failure> {
@@ -88,9 +103,25 @@ impl CommandSucceeds {
     }
 
     fn failure(&self, view: &CheckView<'_>) -> Option<Failure> {
-        let failures = self.read_backs.keys().filter_map(|host| self.judge(view, *host));
+        let hosts = self.read_backs.keys().filter(|host| !self.excused.contains(host));
+        let failures = hosts.filter_map(|host| self.judge(view, *host));
         // A loss is more serious than an outage.
         failures.min_by_key(|(_, kind)| kind.timed_out_at_ns)
+    }
+
+    fn observe_starts(&mut self, observed: &ObservedEvent<'_>) {
+        let host = observed.host;
+        match observed.get() {
+            Some(ServiceEvent::Unserved { failure: Some(failure), .. })
+                if failure.servers == ServerReaction::NotContacted =>
+            {
+                self.failed_restarts.insert(host);
+            }
+            Some(ServiceEvent::FailedLocally) if self.failed_restarts.contains(&host) => {
+                self.unstartable.insert(host);
+            }
+            _ => {}
+        }
     }
 
     fn observe_load(&mut self, observed: &ObservedEvent<'_>) {
@@ -119,6 +150,7 @@ impl Check for CommandSucceeds {
     ) -> Result<(), Finding> {
         self.availability.observe(observed);
         self.masking.observe(observed, view);
+        self.observe_starts(observed);
         self.is_reading_back |= starts_phase(observed, "read_back_begins");
         if !self.is_reading_back {
             self.observe_load(observed);
@@ -157,14 +189,18 @@ impl Check for CommandSucceeds {
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
         let Some((finding, kind)) = self.failure(view).or(self.masked_failure.clone()) else {
+            self.kind = None;
             return Conclusion::Holds;
         };
         self.kind = Some(kind);
         Conclusion::Violated(finding)
     }
 
-    /// Without printed operations, it is not known what a new client has overwritten.
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
+        if !self.unstartable.is_empty() {
+            return Some(ControlRun::WithoutFaults);
+        }
+        // Without printed operations, it is not known what a new client has overwritten.
         let may_have_lost =
             self.last_load_successes.values().any(|at| *at < self.masking.last_risk_at);
         let is_open = self.kind.is_none() && !self.prints_operations;
@@ -173,14 +209,32 @@ impl Check for CommandSucceeds {
     }
 
     fn control_result(&self, view: &CheckView<'_>) -> Option<ControlResult> {
-        Some(Box::new(self.failure(view)?))
+        Some(Box::new(Control {
+            failure: self.failure(view),
+            unstartable: self.unstartable.clone(),
+        }))
     }
 
-    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
-        if let Ok(mut failure) = result.downcast::<Failure>() {
+    fn apply_control_result(&mut self, run: ControlRun, result: ControlResult) {
+        let Ok(control) = result.downcast::<Control>() else { return };
+        if run == ControlRun::WithoutFaults {
+            self.excused = &self.unstartable & &control.unstartable;
+        } else if let Some(mut failure) = control.failure {
             failure.0.text.push_str(MASKED_REMARK);
-            self.masked_failure = Some(*failure);
+            self.masked_failure = Some(failure);
         }
+    }
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        let Some(host) = self.excused.first() else { return CheckEvidence::default() };
+        let ReadBack { command, reason, last_line, .. } = &self.read_backs[host];
+        let text = format!(
+            "nothing was read back: even without faults, a second start of `{command}` fails on {} \
+             {reason} before it contacts any server; make it restartable
+{last_line}",
+            view.host_name(*host)
+        );
+        CheckEvidence::default().with_test_mistake(TestMistakeKind::NoReadBack, text.trim_end())
     }
 
     fn reads_back(&self) -> bool {

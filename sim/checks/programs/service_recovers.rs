@@ -3,7 +3,8 @@
 //!
 //! A client that reports no error and no write may have nothing left to write, or may hide its
 //! errors. One that fails may be unable to start twice, for example because it creates its schema.
-//! A run without faults tells these apart from a service that does not recover.
+//! A run without faults tells these apart from a service that does not recover. A client that cannot
+//! start twice can still start once, so another run saves its first start for after the faults.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +45,13 @@ struct Unserved {
     excuse: Option<Excuse>,
 }
 
-/// The excuses that hold in the run without faults, each with the client's host.
-type ValidExcuses = Vec<(usize, Excuse)>;
+/// What a control run has shown.
+struct Control {
+    /// Without faults: the excuses that hold, each with the client's host.
+    valid_excuses: Vec<(usize, Excuse)>,
+    /// With late clients: one whose first start was not served, and why, unless another was served.
+    unserved_first_start: Option<(usize, String)>,
+}
 
 /// What one client achieved in the load phase.
 #[derive(Default)]
@@ -65,7 +71,8 @@ struct ServiceRecovers {
     /// By the client's host.
     load: BTreeMap<usize, LoadRecord>,
     unserved: Vec<Unserved>,
-    valid_excuses: ValidExcuses,
+    valid_excuses: Vec<(usize, Excuse)>,
+    unserved_first_start: Option<(usize, String)>,
     /// The warnings about old clients that stayed blocked.
     blocked_clients: Vec<RunNote>,
 }
@@ -99,6 +106,15 @@ impl ServiceRecovers {
             }
             ServerReaction::Unanswered => false,
         }
+    }
+
+    /// A client that is excused because it cannot start twice, although its first copy got no
+    /// service at the end either. That may be due to a fault that had not ended yet.
+    fn doubtful_client(&self) -> Option<&Unserved> {
+        let is_doubtful =
+            !self.was_load_served_to_the_end() || self.load.values().any(|it| it.has_failed_since);
+        let cannot_restart = |it: &&Unserved| matches!(it.excuse, Some(Excuse::CannotRestart(_)));
+        self.unserved.iter().find(cannot_restart).filter(|it| is_doubtful && self.is_excused(it))
     }
 
     fn was_load_served_to_the_end(&self) -> bool {
@@ -156,6 +172,9 @@ impl Check for ServiceRecovers {
                     excuse: if *may_be_idle { Some(Excuse::Idle) } else { own_failure },
                 });
             }
+            Some(ServiceEvent::FirstStartUnserved { why }) => {
+                self.unserved_first_start.get_or_insert((observed.host, why.clone()));
+            }
             Some(ServiceEvent::StayedBlocked { request, waited_ns, threads }) => {
                 let client = view.host_name(observed.host);
                 let text = format!(
@@ -192,17 +211,36 @@ impl Check for ServiceRecovers {
     }
 
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
+        if self.first_failure().is_none() {
+            return self.doubtful_client().map(|_| ControlRun::WithLateClients);
+        }
         self.unserved.iter().any(|it| it.excuse.is_some()).then_some(ControlRun::WithoutFaults)
     }
 
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
         let excuses = self.unserved.iter().filter_map(|it| Some((it.host, it.excuse?)));
         let valid = excuses.filter(|(host, excuse)| self.is_valid(*host, *excuse));
-        Some(Box::new(valid.collect::<ValidExcuses>()))
+        // Clients may wait for each other, and one that is served is stopped.
+        let first_start = self.unserved_first_start.clone().filter(|_| self.served_count == 0);
+        Some(Box::new(Control {
+            valid_excuses: valid.collect(),
+            unserved_first_start: first_start,
+        }))
     }
 
-    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
-        self.valid_excuses = result.downcast_ref().cloned().unwrap_or_default();
+    fn apply_control_result(&mut self, run: ControlRun, result: ControlResult) {
+        let Ok(control) = result.downcast::<Control>() else { return };
+        if run == ControlRun::WithoutFaults {
+            self.valid_excuses = control.valid_excuses;
+        } else if let Some((host, why)) = control.unserved_first_start
+            && let Some(&Unserved { at_ns, .. }) = self.doubtful_client()
+        {
+            let why = format!(
+                "cannot start twice, so the faults were repeated before its first start. It {why}"
+            );
+            let client = Unserved { host, at_ns, is_after_read_back: false, why, excuse: None };
+            self.unserved = vec![client];
+        }
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

@@ -124,6 +124,8 @@ pub(crate) struct EngineConfig {
     pub is_control_run: bool,
     /// Whether the clients only read back, as in a control run without load.
     pub skips_load: bool,
+    /// Whether the clients stay idle until they are started as new clients.
+    pub has_late_clients: bool,
     /// Whether the run ends as soon as a write is acknowledged.
     pub ends_at_first_write: bool,
     pub operation_mask: Arc<SkippedOps>,

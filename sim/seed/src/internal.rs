@@ -88,6 +88,8 @@ pub enum ControlRun {
     WithoutFaults,
     /// The same run up to the heal, which the final fault then follows directly.
     WithoutNewClients,
+    /// The planned faults hit idle servers, and the clients first start `settle` after the heal.
+    WithLateClients,
 }
 
 /// What a check's instance in a [`ControlRun`] tells its instance in the seed's own run.
@@ -112,6 +114,14 @@ host::events! {
             /// Set for the user's own command, which may be unable to start a second time.
             failure: Option<ProbeFailure> = untold,
         } => Story, "{why}";
+        /// The first start of a client's command came after the heal, and none of its writes was
+        /// acknowledged.
+        FirstStartUnserved = "first_start_not_served" {
+            /// As in `Unserved`.
+            why: String,
+        } => Story, "at its first start {why}";
+        /// A client's last attempt to read back failed before it contacted any server.
+        FailedLocally = "failed_locally" => Story, "fails before it contacts any server";
         /// A client's last attempt to read back, or to run the final command, got no answer.
         Unanswered = "not_answered" {
             /// What the server did instead.

@@ -219,6 +219,29 @@ fn a_client_that_cannot_start_twice_is_the_fault_of_the_test() {
 }
 
 #[test]
+fn a_client_that_cannot_start_twice_tests_recovery_with_its_first_start() {
+    let dir = project("once_late");
+    let checks = "[check]\nalways = ['acked_durable']\nservice_recovers = true\n";
+    let options = format!("--set duration=1500ms within=200ms settle=500ms {WITHOUT_REPLAYS}");
+    dir.run_service("read_only_after_crash", "once_locally", &format!("{CRASH}{checks}"), &options)
+        .assert_exit_and_phrases(2, &["repeated before its first start", "no write acknowledged"]);
+    // The first copy is refused to the end here too, but only because the server is still down.
+    let long_crash = CRASH.replace("100ms", "10s");
+    dir.run_service("healthy", "once_locally", &format!("{long_crash}{checks}"), &options)
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+}
+
+#[test]
+fn a_client_that_cannot_start_to_read_back_is_a_mistake() {
+    let dir = project("once_in_any_phase");
+    let tables =
+        format!("{CRASH}[check]\nalways = ['command_succeeds']\nservice_recovers = true\n");
+    let options = "--set duration=1500ms within=200ms settle=500ms";
+    dir.run_service("healthy", "once_in_any_phase", &tables, options)
+        .assert_exit_and_phrases(6, &["nothing was read back", "make it restartable"]);
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
     let dir = project("once_styles");

@@ -88,12 +88,16 @@ impl Probe<'_> {
         loop {
             let time_left = deadline.since(clock.now());
             let is_last = time_left.is_zero();
+            let is_first_start = self.load.run_count(client) == 0;
             let (end, transcript) = self.run_command(time_left, &on_served).await;
             let error = match end {
                 RunEnd::Served => return true,
                 _ => describe_error(&end, &transcript),
             };
             let activity = lock(&transcript).activity.clone();
+            if is_first_start && matches!(end, RunEnd::TimedOut) {
+                self.report_first_start(wait, &transcript);
+            }
             has_attempted_write |= activity.has_attempted_write;
             self.habits.add(&activity);
             if is_last || matches!(end, RunEnd::Exited(None)) {
@@ -186,6 +190,18 @@ impl Probe<'_> {
             && is_silent(&transcript.activity)
             && transcript.contacts.is_any_answering()
             && !is_waiting
+    }
+
+    /// Reports a first start that tried to write for all of `wait`. No earlier run can be the cause.
+    fn report_first_start(&self, wait: Duration, transcript: &SharedTranscript) {
+        let transcript = lock(transcript);
+        if transcript.activity.has_attempted_write && !transcript.activity.was_refused_lock {
+            let mut why = format!("had no write acknowledged within {}", show_duration(wait));
+            if !transcript.last_line.is_empty() {
+                why.push_str(&format!("; its last line: {}", transcript.last_line));
+            }
+            self.client.host.emit(ServiceEvent::FirstStartUnserved { why });
+        }
     }
 
     /// Reports why the last run was not served, unless it shows that the client had nothing to do.

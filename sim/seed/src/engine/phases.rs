@@ -149,7 +149,12 @@ impl Engine {
         }
         self.next_condition_check_at = now + CONDITION_POLL_NS;
         let numbers = self.config.load_clients.iter().copied().filter(|_| !self.config.skips_load);
-        self.start_clients(numbers.collect(), |workload, client| workload.load(client));
+        let numbers = numbers.collect();
+        if self.config.has_late_clients {
+            // The load phase, and with it every fault, ends when its last client does.
+            return self.start_clients(numbers, |_, _| Box::pin(std::future::pending()));
+        }
+        self.start_clients(numbers, |workload, client| workload.load(client));
     }
 
     /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were

@@ -66,7 +66,9 @@ impl Engine {
     /// before the final fault.
     pub(super) fn poll_hosts(&mut self, now: Time, started_at: Time) {
         let unmet = self.unmet_liveness_checks();
-        let is_waiting = !unmet.is_empty()
+        // A first start may expect servers that are ready, as it finds them after their boot.
+        let is_waiting = self.config.has_late_clients
+            || !unmet.is_empty()
             || self.is_any_host_starting(now - started_at)
             || self.is_any_host_restarting();
         if is_waiting && now < started_at + self.config.settle_phase_ns {

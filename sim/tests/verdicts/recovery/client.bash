@@ -22,6 +22,8 @@ event() { echo "{\"type\": \"$1\", \"process\": 0, \"f\": \"$2\", \"key\": \"$3\
 read_key() { request GET "$1" && echo "{\"f\": \"read\", \"key\": \"$1\", \"out\": ${body:-${2:-null}}}"; }
 write_key() { request PUT "$1" "$2" && echo "{\"f\": \"write\", \"key\": \"$1\", \"in\": $2}"; }
 
+[ "$style" != once_in_any_phase ] || { [ ! -e started ] && : > started; } || exit
+
 case $WAVETANK_PHASE/$style in
     */exit_code) request PUT a 1 ;;
     load/imports) request PUT a 1 ;;
