@@ -49,7 +49,7 @@ pub struct CheckFlags {
     #[arg(long, value_name = "MODEL")]
     pub model: Option<String>,
     /// Check the client history at this level instead of linearizability: serializable,
-    /// snapshot-isolation, read-committed, eventual or stale-reads.
+    /// snapshot-isolation, read-committed, eventual, stale-reads or durable.
     #[arg(long, value_name = "LEVEL")]
     pub consistency: Option<String>,
     /// Accept reads of old data. Duplicates and values that no client wrote still fail.

@@ -39,9 +39,10 @@ pub(super) fn read_checks(
     keys.has_default_checks = defaults.contains_key(PropertyKind::Always.word());
     let settings = keys.check_settings(head);
     let mut checks = read_check_lists(r, registry, node, defaults);
-    if settings.consistency.is_some() {
+    if let Some(level) = &settings.consistency {
         checks.retain(|check| check.word != "linearizable" && check.word != "consistent");
-        add_check(r, registry, &mut checks, "check.consistency", "consistent");
+        let check = if level == "durable" { "acked_durable" } else { "consistent" };
+        add_check(r, registry, &mut checks, "check.consistency", check);
     }
     if settings.allows_stale_reads && checks.iter().any(|check| check.word == "linearizable") {
         checks.retain(|check| check.word != "linearizable");

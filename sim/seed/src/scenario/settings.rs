@@ -31,7 +31,7 @@ host::settings! {
         model: Text = "";
         /// The consistency level to check: `linearizable`, `serializable`, `snapshot-isolation`,
         /// `read-committed`, `eventual` or `stale-reads`. Setting it adds the check `consistent`,
-        /// which replaces `linearizable`.
+        /// which replaces `linearizable`. With `durable`, `acked_durable` replaces it instead.
         consistency: Text = "";
         /// The fault injected into all nodes simultaneously before clients read their data back:
         /// `power_loss`, `crash` or `none`.
