@@ -145,7 +145,7 @@ pub struct StormArgs {
     /// A command that runs before the clients and the faults, for `Storm::setup`.
     #[arg(long, value_name = "COMMAND", hide = true)]
     pub setup_command: Option<String>,
-    /// Where to save the generated scenario [default: under target/ or ~/.local/state/wavetank].
+    /// Where to save the generated scenario, without --set [default: under target/ or ~/.local/state/wavetank].
     #[arg(long, value_name = "FILE")]
     pub save: Option<PathBuf>,
     /// The output format.
