@@ -65,9 +65,11 @@ pub fn replay_command(program: &str, scenario: &str, saved: &SavedPlan) -> Strin
 }
 
 /// The smallest plan, its client operations, and the `command` that replays it.
-pub fn render_smallest_plan(result: &ShrinkResult, command: &str) -> String {
+pub fn render_smallest_plan(result: &ShrinkResult, command: &str, is_interrupted: bool) -> String {
     let mut text = String::from("\n");
-    if result.stopped_early {
+    if is_interrupted {
+        text.push_str("  the search was interrupted, so a smaller plan may exist\n\n");
+    } else if result.stopped_early {
         text.push_str(
             "  the search reached its limit; raise --budget or --runs to search further\n\n",
         );

@@ -73,6 +73,18 @@ pub fn save_shrunk_plan(
     overrides: &RunOverrides,
     result: &ShrinkResult,
 ) -> Result<SavedPlan, Error> {
+    save_plan_or_divert(root, directory, None, overrides, result)
+}
+
+/// Like [`save_shrunk_plan`]. With `elsewhere`, a plan that would replace another goes there instead.
+#[doc(hidden)]
+pub fn save_plan_or_divert(
+    root: &Path,
+    directory: Option<&Path>,
+    elsewhere: Option<&Path>,
+    overrides: &RunOverrides,
+    result: &ShrinkResult,
+) -> Result<SavedPlan, Error> {
     let best = &result.smallest_case;
     let mut overrides = RunOverrides { interleaving: best.case.weave, ..overrides.clone() };
     let expect =
@@ -81,7 +93,10 @@ pub fn save_shrunk_plan(
     if FinalLoss::of_plan(&plan).is_none() {
         result.final_loss.record_in(&mut plan);
     }
-    let path = saved_plans::choose_plan_path(root, &plan, directory)?;
+    let mut path = saved_plans::choose_plan_path(root, &plan, directory)?;
+    if elsewhere.is_some() && root.join(&path).exists() {
+        path = saved_plans::choose_plan_path(root, &plan, elsewhere)?;
+    }
     let file = std::path::absolute(root.join(&path)).map_err(|error| Error::io(&path, &error))?;
     write_atomically(&file, &plan.to_toml())?;
     overrides.plan_path = Some(relative_to_cwd(&file).into());

@@ -2,7 +2,7 @@
 //! then the smallest plan found within the budget, which it writes to a file for `run --plan`.
 //!
 //! Exits with 0 after a search, 64 if the seed does not fail, and 130 if it was interrupted. The
-//! best plan so far is printed and written in that case too.
+//! best plan so far is printed and written in that case too, but replaces no earlier plan.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use kernel::history::Trace;
 use kernel::internal::{has_images, run_seed_with_evidence};
 use kernel::outcome::{OutcomeWithEvidence, exit};
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
-use kernel::replay::save_shrunk_plan;
+use kernel::replay::save_plan_or_divert;
 use kernel::session::Session;
 use kernel::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use report::interrupt::InterruptHandler;
@@ -95,6 +95,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         format: args.format,
         project_root: session.project_root(),
         plan_directory: (!args.keep).then(|| session.state_dir("shrink")),
+        interrupted_directory: session.state_dir("shrink").join("interrupted"),
         started,
     };
     let latest = Arc::new(Mutex::new(shrinker.initial_result().clone()));
@@ -102,7 +103,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         let output = output.clone();
         let latest = latest.clone();
         move || {
-            let _ = output.save_and_print(&lock_ignoring_poison(&latest));
+            let _ = output.save_and_print(&lock_ignoring_poison(&latest), true);
             std::process::exit(exit::INTERRUPTED);
         }
     });
@@ -114,7 +115,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         }
     });
     let interrupted = interrupt.claim_output_if_stopped();
-    output.save_and_print(&result)?;
+    output.save_and_print(&result, interrupted)?;
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
@@ -128,14 +129,17 @@ struct ShrinkResultWriter {
     project_root: PathBuf,
     /// Where to save the plan. `None` means the project's `faults/plans`.
     plan_directory: Option<PathBuf>,
+    /// Where an interrupted search saves its plan if there is an earlier one, which may be smaller.
+    interrupted_directory: PathBuf,
     started: Instant,
 }
 
 impl ShrinkResultWriter {
-    fn save_and_print(&self, result: &ShrinkResult) -> Result<(), Error> {
-        let saved = save_shrunk_plan(
+    fn save_and_print(&self, result: &ShrinkResult, is_interrupted: bool) -> Result<(), Error> {
+        let saved = save_plan_or_divert(
             &self.project_root,
             self.plan_directory.as_deref(),
+            is_interrupted.then_some(&self.interrupted_directory),
             &self.run_overrides,
             result,
         )?;
@@ -153,7 +157,7 @@ impl ShrinkResultWriter {
             ));
             return Ok(());
         }
-        print_stdout(&report::shrink::render_smallest_plan(result, &command));
+        print_stdout(&report::shrink::render_smallest_plan(result, &command, is_interrupted));
         if self.plan_directory.is_none() {
             print_stderr(&format!("plan saved to {}\n", saved.path.display()));
         }
