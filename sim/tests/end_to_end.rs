@@ -1,11 +1,15 @@
 //! One short run of each feature whose thorough tests are in the slow tier.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::program::{project_root, run_scenario};
+use crate::program::{project_root, run_scenario, wavetank_command};
 use crate::seeds;
+use crate::studies::probe::signal_and_wait;
 use crate::test_dir::TestDir;
 
 /// A directory with `s.toml`, and a seed in which that scenario loses a write.
@@ -36,6 +40,26 @@ fn a_failure_shrinks_to_a_plan_that_replays() {
     let plan = project_root().join(shrunk["plan"].as_str().unwrap());
     dir.run_with_arguments(&["run", "s.toml", "--plan", plan.to_str().unwrap()])
         .assert_exit_and_phrases(1, &["acked_durable", "sync_lies"]);
+}
+
+#[test]
+fn an_interrupted_shrink_replaces_no_plan() {
+    let (dir, seed) = failing_scenario("interrupt");
+    let line = format!("shrink s.toml --seed {seed} --jobs 1");
+    let plan = &json_lines(&dir, &format!("{line} --runs 1"))[0]["plan"];
+    let plan = project_root().join(plan.as_str().unwrap());
+    let earlier = fs::read_to_string(&plan).unwrap() + "# earlier\n";
+    fs::write(&plan, &earlier).unwrap();
+
+    let mut command = wavetank_command(&dir.0, &Vec::from_iter(line.split(' ')));
+    command.env("WAVETANK_STATE", dir.0.join("state"));
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    // The table of steps begins once the handler is installed.
+    assert!(lines.any(|line| line.trim_start().starts_with("original")));
+    assert_eq!(signal_and_wait(child, Signal::INT), Some(130));
+    assert!(lines.any(|line| line.contains("the search was interrupted")));
+    assert_eq!(fs::read_to_string(&plan).unwrap(), earlier);
 }
 
 #[test]
@@ -100,4 +124,44 @@ fn a_bug_of_the_broker_and_one_of_the_grid_are_caught() {
         assert_eq!(run_scenario(&line)["verdict"], "pass", "{scenario}");
         assert_eq!(run_scenario(&format!("{line} --plant {bug}"))["class"], "safety", "{bug}");
     }
+}
+
+#[test]
+fn a_liveness_violation_lists_the_hosts_that_it_waits_for() {
+    let dir = TestDir::new("end_to_end_awaited_hosts");
+    dir.write_file(
+        "s.toml",
+        "title = 'n2 is still booting'\nprofile = 'ssd_lan'\nduration = '1s'\nsettle = '1ms'\n\
+         [cluster]\nnode = 'store'\nhosts = 3\n[[workload]]\nkind = 'kv_write'\n\
+         count = 100000\nthink = '20ms'\n\
+         [[fault]]\nkind = 'power_loss'\non = 'n2'\nwhen = '500ms'\nlasts = '1h'\n\
+         [check]\neventually = ['converged']\n",
+    );
+    let run = &json_lines(&dir, "run s.toml --seed 0")[0];
+    assert_eq!(run["violations"][0]["check"], "converged", "{run}");
+    assert_eq!(run["violations"][0]["hosts"], serde_json::json!(["n2"]));
+}
+
+#[test]
+fn the_level_durable_accepts_a_redelivery_but_no_loss() {
+    let dir = TestDir::new("end_to_end_durable_queue");
+    dir.write_file(
+        "client",
+        r#"#!/bin/sh
+say() { echo "{\"type\": \"$1\", \"process\": 0, \"f\": \"$2\", \"value\": $3}"; }
+if [ "$WAVETANK_PHASE" = load ]; then say invoke enqueue 1; say ok enqueue 1
+else say invoke drain null; say ok drain "$1"; fi
+"#,
+    );
+    let run = |drained: &str, options: &str| {
+        let scenario = format!(
+            "title = 'queue'\nprofile = 'ssd_lan'\nduration = '1s'\n[cluster]\nhosts = 1\n\
+             program = 'sleep 1000'\n[[workload]]\nkind = 'program'\nrun = './client {drained}'\n\
+             count = 1\n[check]\nalways = ['acked_durable', 'linearizable']\n"
+        );
+        dir.write_file("s.toml", &scenario).run_wavetank(&format!("run s.toml --seed 0{options}"))
+    };
+    run("[1,1]", "").assert_exit_and_phrases(1, &["linearizable"]);
+    run("[1,1]", " --consistency durable").assert_exit_and_phrases(0, &[]);
+    run("[]", " --consistency durable").assert_exit_and_phrases(1, &["acked_durable"]);
 }
