@@ -114,6 +114,8 @@ struct ClientState {
     writing_run_count: u64,
     /// What those runs did, whether or not they wrote.
     activity: Activity,
+    /// Whether one of them has contacted a server.
+    has_contacted_server: bool,
     /// The run of the load phase that has not exited.
     current_run: Option<SharedTranscript>,
 }
@@ -121,7 +123,8 @@ struct ClientState {
 impl ClientState {
     fn finish_current_run(&mut self) {
         let Some(transcript) = self.current_run.take() else { return };
-        let activity = &lock(&transcript).activity;
+        let ClientOutputRecorder { activity, contacts, .. } = &*lock(&transcript);
+        self.has_contacted_server |= !contacts.is_empty();
         self.writing_run_count += u64::from(activity.has_attempted_write);
         self.activity.add(activity);
     }
@@ -313,7 +316,10 @@ impl WorkloadRun for ClientProgramLoad {
                     let contacts = lock(&transcript).contacts.clone();
                     if let Some(why) = contacts.unanswered() {
                         client.host.emit(ServiceEvent::Unanswered { why });
-                    } else if contacts.is_empty() {
+                    } else if contacts.is_empty()
+                        && self.with_state(&client, |it| it.has_contacted_server)
+                    {
+                        // A command that never needs a server is itself the system under test.
                         client.host.emit(ServiceEvent::FailedLocally);
                     }
                     return client.record_return(op, OpOutcome::Fail, 0, 0);

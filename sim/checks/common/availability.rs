@@ -26,6 +26,8 @@ pub(crate) struct Availability {
     pub is_served_after_read_back: Option<bool>,
     /// Whether `service_recovers` is sure to fail for one of them.
     pub has_outage_after_read_back: bool,
+    /// Whether a client's last attempt to read back failed before it contacted any server.
+    pub has_failed_locally: bool,
 }
 
 impl Availability {
@@ -38,6 +40,7 @@ impl Availability {
                 let unanswered = Unanswered { at_ns: observed.at, why: why.clone() };
                 self.unanswered.insert(observed.host, unanswered);
             }
+            Some(ServiceEvent::FailedLocally) => self.has_failed_locally = true,
             Some(ServiceEvent::Served) if self.is_after_read_back => {
                 self.is_served_after_read_back.get_or_insert(true);
             }

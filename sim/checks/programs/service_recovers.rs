@@ -6,7 +6,7 @@
 //! A run without faults tells these apart from a service that does not recover. A client that cannot
 //! start twice can still start once, so another run saves its first start for after the faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use events::HistoryEvent;
 use host::NoteKind;
@@ -51,6 +51,7 @@ struct Control {
     valid_excuses: Vec<(usize, Excuse)>,
     /// With late clients: one whose first start was not served, and why, unless another was served.
     unserved_first_start: Option<(usize, String)>,
+    served_hosts: BTreeSet<usize>,
 }
 
 /// What one client achieved in the load phase.
@@ -72,7 +73,11 @@ struct ServiceRecovers {
     load: BTreeMap<usize, LoadRecord>,
     unserved: Vec<Unserved>,
     valid_excuses: Vec<(usize, Excuse)>,
+    served_hosts: BTreeSet<usize>,
+    /// What this run has seen, if it has late clients.
     unserved_first_start: Option<(usize, String)>,
+    /// What the run with late clients has seen, until the one without faults confirms it.
+    suspected_outage: Option<(usize, String)>,
     /// The warnings about old clients that stayed blocked.
     blocked_clients: Vec<RunNote>,
 }
@@ -108,13 +113,14 @@ impl ServiceRecovers {
         }
     }
 
-    /// A client that is excused because it cannot start twice, although its first copy got no
-    /// service at the end either. That may be due to a fault that had not ended yet.
+    /// A new client that is excused, although its first copy got no service at the end either. That
+    /// may be due to a fault that had not ended yet.
     fn doubtful_client(&self) -> Option<&Unserved> {
-        let is_doubtful =
-            !self.was_load_served_to_the_end() || self.load.values().any(|it| it.has_failed_since);
-        let cannot_restart = |it: &&Unserved| matches!(it.excuse, Some(Excuse::CannotRestart(_)));
-        self.unserved.iter().find(cannot_restart).filter(|it| is_doubtful && self.is_excused(it))
+        let has_failed = self.load.values().any(|it| it.has_failed_since);
+        // An idle client has long stopped, but one that cannot restart may have been blocked.
+        let may_be_blocked =
+            |it: &Unserved| it.excuse != Some(Excuse::Idle) && !self.was_load_served_to_the_end();
+        self.unserved.iter().find(|it| has_failed || may_be_blocked(it))
     }
 
     fn was_load_served_to_the_end(&self) -> bool {
@@ -161,7 +167,10 @@ impl Check for ServiceRecovers {
             self.observe_history(observed, event);
         }
         match observed.get() {
-            Some(ServiceEvent::Served) => self.served_count += 1,
+            Some(ServiceEvent::Served) => {
+                self.served_count += 1;
+                self.served_hosts.insert(observed.host);
+            }
             Some(ServiceEvent::Unserved { why, may_be_idle, failure }) => {
                 let own_failure = failure.filter(|it| it.may_be_own()).map(Excuse::CannotRestart);
                 self.unserved.push(Unserved {
@@ -211,6 +220,9 @@ impl Check for ServiceRecovers {
     }
 
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
+        if self.suspected_outage.is_some() {
+            return Some(ControlRun::WithLateClientsWithoutFaults);
+        }
         if self.first_failure().is_none() {
             return self.doubtful_client().map(|_| ControlRun::WithLateClients);
         }
@@ -225,6 +237,7 @@ impl Check for ServiceRecovers {
         Some(Box::new(Control {
             valid_excuses: valid.collect(),
             unserved_first_start: first_start,
+            served_hosts: self.served_hosts.clone(),
         }))
     }
 
@@ -232,11 +245,14 @@ impl Check for ServiceRecovers {
         let Ok(control) = result.downcast::<Control>() else { return };
         if run == ControlRun::WithoutFaults {
             self.valid_excuses = control.valid_excuses;
-        } else if let Some((host, why)) = control.unserved_first_start
+        } else if run == ControlRun::WithLateClients {
+            self.suspected_outage = control.unserved_first_start;
+        } else if let Some((host, why)) = self.suspected_outage.take()
+            && control.served_hosts.contains(&host)
             && let Some(&Unserved { at_ns, .. }) = self.doubtful_client()
         {
             let why = format!(
-                "cannot start twice, so the faults were repeated before its first start. It {why}"
+                "could not test that, so the faults were repeated before its first start. It {why}"
             );
             let client = Unserved { host, at_ns, is_after_read_back: false, why, excuse: None };
             self.unserved = vec![client];

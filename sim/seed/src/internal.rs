@@ -90,6 +90,8 @@ pub enum ControlRun {
     WithoutNewClients,
     /// The planned faults hit idle servers, and the clients first start `settle` after the heal.
     WithLateClients,
+    /// The same without faults, which shows whether a late start works at all.
+    WithLateClientsWithoutFaults,
 }
 
 /// What a check's instance in a [`ControlRun`] tells its instance in the seed's own run.

@@ -232,6 +232,20 @@ fn a_client_that_cannot_start_twice_tests_recovery_with_its_first_start() {
 }
 
 #[test]
+fn a_late_first_start_that_never_works_blames_no_server() {
+    let dir = project("once_late_idle");
+    let pause = "[[fault]]\nkind = 'pause'\nwhen = '200ms'\nlasts = '10s'\n";
+    let tables = format!("{pause}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
+    dir.run_service(
+        "expires_when_idle",
+        "once_locally",
+        &tables,
+        "--set duration=1500ms within=200ms settle=500ms",
+    )
+    .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+}
+
+#[test]
 fn a_client_that_cannot_start_to_read_back_is_a_mistake() {
     let dir = project("once_in_any_phase");
     let tables =
@@ -239,6 +253,9 @@ fn a_client_that_cannot_start_to_read_back_is_a_mistake() {
     let options = "--set duration=1500ms within=200ms settle=500ms";
     dir.run_service("healthy", "once_in_any_phase", &tables, options)
         .assert_exit_and_phrases(6, &["nothing was read back", "make it restartable"]);
+    // Without a server, what cannot restart is the system under test.
+    dir.run_service("healthy", "embedded", &tables, options)
+        .assert_exit_and_phrases(1, &["command_succeeds"]);
 }
 
 #[test]

@@ -22,9 +22,12 @@ event() { echo "{\"type\": \"$1\", \"process\": 0, \"f\": \"$2\", \"key\": \"$3\
 read_key() { request GET "$1" && echo "{\"f\": \"read\", \"key\": \"$1\", \"out\": ${body:-${2:-null}}}"; }
 write_key() { request PUT "$1" "$2" && echo "{\"f\": \"write\", \"key\": \"$1\", \"in\": $2}"; }
 
-[ "$style" != once_in_any_phase ] || { [ ! -e started ] && : > started; } || exit
+case $style in
+    once_in_any_phase | embedded) [ ! -e started ] && : > started || exit ;;
+esac
 
 case $WAVETANK_PHASE/$style in
+    */embedded) event invoke write a 1; event ok write a 1; sleep 100 ;;
     */exit_code) request PUT a 1 ;;
     load/imports) request PUT a 1 ;;
     after/imports) request GET a && [ "$status" = 200 ] ;;

@@ -86,6 +86,8 @@ static int put(const char *name, const char *value, long length) {
     if (strncmp(name, "kcreate_", 8) == 0 && exists(name)) return atoi(name + 8);
     if (is("runs_out_of_writes") && ++write_count > 5) return 500;
     if (is("runs_out_of_quota") && ++write_count > 5) return 403;
+    if (is("expires_when_idle") && !write_count++ && now_ms(CLOCK_MONOTONIC) > started_ms + 2000) mode = "expired";
+    if (is("expired")) return 403;
     if (is("drops_writes") && has_restarted) return 200;
     if (is("never_overwrites") && has_restarted && exists(name)) return 500;
     if (is("writes_slowly") && has_restarted) sleep(seconds);

@@ -222,10 +222,13 @@ impl HistoryVerdict {
             // The client could not read back, and `service_recovers` reports why.
             Conclusion::Holds
         } else if let Some(write) = unread {
-            evidence = evidence.with_test_mistake(
-                TestMistakeKind::NoReadBack,
-                describe_unread_writes(&explainer, &report, write),
-            );
+            let text = if self.availability.has_failed_locally {
+                "nothing was read back: in the phase `after`, a client fails before it contacts any \
+                 server; make it restartable".to_string()
+            } else {
+                describe_unread_writes(&explainer, &report, write)
+            };
+            evidence = evidence.with_test_mistake(TestMistakeKind::NoReadBack, text);
             Conclusion::Holds
         } else {
             undecided_reason(&explainer, &report).map_or(Conclusion::Holds, Conclusion::Undecided)
