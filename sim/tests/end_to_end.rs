@@ -85,6 +85,12 @@ fn shards_merge_into_the_whole_sweep() {
     dir.run_wavetank("merge 1 2 --out merged").assert_exit_and_phrases(1, &["acked_durable"]);
     let results = |name: &str| fs::read_to_string(dir.0.join(name).join("results.jsonl")).unwrap();
     assert_eq!(results("merged"), results("whole"));
+
+    // A missing shard fails the sweep as a whole, which JUnit's count must include.
+    dir.run_wavetank("merge 1 --out part --junit j.xml");
+    let junit = fs::read_to_string(dir.0.join("j.xml")).unwrap();
+    let count = format!("failures=\"{}\"", junit.matches("<failure ").count());
+    assert!(junit.contains("<failure type=\"sweep\"") && junit.contains(&count), "{junit}");
 }
 
 #[test]
@@ -142,26 +148,46 @@ fn a_liveness_violation_lists_the_hosts_that_it_waits_for() {
     assert_eq!(run["violations"][0]["hosts"], serde_json::json!(["n2"]));
 }
 
-#[test]
-fn the_level_durable_accepts_a_redelivery_but_no_loss() {
-    let dir = TestDir::new("end_to_end_durable_queue");
-    dir.write_file(
-        "client",
-        r#"#!/bin/sh
+/// A directory with `s.toml`, whose client enqueues 1 and finally drains the list `drained`.
+fn queue_scenario(name: &str, drained: &str) -> TestDir {
+    let dir = TestDir::new(&format!("end_to_end_{name}"));
+    let client = r#"#!/bin/sh
 say() { echo "{\"type\": \"$1\", \"process\": 0, \"f\": \"$2\", \"value\": $3}"; }
 if [ "$WAVETANK_PHASE" = load ]; then say invoke enqueue 1; say ok enqueue 1
 else say invoke drain null; say ok drain "$1"; fi
-"#,
+"#;
+    let scenario = format!(
+        "title = 'queue'\nprofile = 'ssd_lan'\nduration = '1s'\n[cluster]\nhosts = 1\n\
+         program = 'sleep 1000'\n[[workload]]\nkind = 'program'\nrun = './client {drained}'\n\
+         count = 1\n[check]\nalways = ['acked_durable', 'linearizable']\n"
     );
-    let run = |drained: &str, options: &str| {
-        let scenario = format!(
-            "title = 'queue'\nprofile = 'ssd_lan'\nduration = '1s'\n[cluster]\nhosts = 1\n\
-             program = 'sleep 1000'\n[[workload]]\nkind = 'program'\nrun = './client {drained}'\n\
-             count = 1\n[check]\nalways = ['acked_durable', 'linearizable']\n"
-        );
-        dir.write_file("s.toml", &scenario).run_wavetank(&format!("run s.toml --seed 0{options}"))
+    dir.write_file("client", client).write_file("s.toml", &scenario);
+    dir
+}
+
+#[test]
+fn the_level_durable_accepts_a_redelivery_but_no_loss() {
+    let durable = "run s.toml --consistency durable";
+    let dir = queue_scenario("redelivery", "[1,1]");
+    dir.run_wavetank("run s.toml").assert_exit_and_phrases(1, &["linearizable"]);
+    dir.run_wavetank(durable).assert_exit_and_phrases(0, &[]);
+    let dir = queue_scenario("loss", "[]");
+    dir.run_wavetank(durable).assert_exit_and_phrases(1, &["acked_durable"]);
+}
+
+#[test]
+fn a_second_violation_is_known_only_from_the_same_scenario() {
+    let dir = queue_scenario("second_violation", "[]");
+    let entry = |scenario: &str, check: &str| {
+        let entry = serde_json::json!({
+            "format": 2, "scenario": scenario, "class": "safety", "check": check, "code": "lost_write"
+        });
+        format!("{entry}\n")
     };
-    run("[1,1]", "").assert_exit_and_phrases(1, &["linearizable"]);
-    run("[1,1]", " --consistency durable").assert_exit_and_phrases(0, &[]);
-    run("[]", " --consistency durable").assert_exit_and_phrases(1, &["acked_durable"]);
+    for (scenario, code) in [("s", 0), ("other", 1)] {
+        let known = entry("s", "acked_durable") + &entry(scenario, "linearizable");
+        let sweep =
+            format!("sweep s.toml --seeds 0..1 --known k.jsonl --new-only --out {scenario}");
+        dir.write_file("k.jsonl", &known).run_wavetank(&sweep).assert_exit_and_phrases(code, &[]);
+    }
 }

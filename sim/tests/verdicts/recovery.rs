@@ -335,6 +335,14 @@ fn a_client_that_stays_blocked_is_a_warning_and_fails_requests_succeed() {
 }
 
 #[test]
+fn an_operation_that_never_returns_fails_requests_succeed() {
+    let tables = "[check]\neventually = ['requests_succeed(1s)']\n";
+    project("hangs")
+        .run_service("healthy", "hangs", tables, WITHOUT_REPLAYS)
+        .assert_exit_and_phrases(2, &["`write a` of c1 took longer than 1s"]);
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn goodput_that_never_returns_fails_without_a_baseline() {
     let dir = project("goodput");

@@ -58,6 +58,16 @@ fn only_the_last_five_batches_are_detected_as_duplicates() {
 }
 
 #[test]
+fn a_batch_of_an_earlier_epoch_is_no_duplicate() {
+    let mut producers = ProducerTable::new(10, InjectedBugs::default());
+    let mut end = 0;
+    for (epoch, sequence) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        let batch = idempotent_batch(1, epoch, sequence, 1);
+        assert_eq!(check_and_record_sequence(&mut producers, &mut end, &batch), Ok(New));
+    }
+}
+
+#[test]
 fn evicted_producer_gets_unknown_producer() {
     let mut producers = ProducerTable::new(2, InjectedBugs::default());
     let mut end = 0;

@@ -2,6 +2,7 @@
 
 mod differential;
 mod fuzz;
+mod merging;
 mod messages;
 mod oracle;
 

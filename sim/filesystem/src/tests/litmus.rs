@@ -203,3 +203,9 @@ fn hard_links_share_their_data() {
         byte_at(tree, "a", 0) != Some(NEW) || read(tree, "a") != read(tree, "b")
     });
 }
+
+#[test]
+fn allocating_within_a_file_never_shortens_it() {
+    let script = "write a 0 100; fsync a; allocate a 0 10; fsync a";
+    assert_possible_under(NONE, FILE_A, script, |tree| byte_at(tree, "a", 99) != Some(NEW));
+}

@@ -76,6 +76,9 @@ fn sets_counters_and_queues() {
         ("0 do add 1; 0 do add 2; 1 do read ->#{2}", "set violated lost"),
         ("0 invoke add 1; 0 fail add 1; 1 do read ->#{1}", "set violated unexpected"),
         (back, "counter valid"),
+        // An add that begins during a read may be seen, whatever its sign.
+        ("1 invoke read; 0 do add 1; 1 ok read 1", "counter valid"),
+        ("0 do add 5; 1 invoke read; 0 do add -1; 1 ok read 4", "counter valid"),
         ("0 do add 2; 0 do add -1; 1 do read ->2", "counter violated out-of-bounds"),
         (
             "0 do enqueue 1; 0 do enqueue 2; 1 do dequeue ->1; 1 do drain ->[2]",

@@ -160,6 +160,18 @@ def record_locks_merge_and_detect_a_deadlock():
 
 
 @case
+def adjacent_record_locks_keep_their_modes():
+    fd = os.open("adjacent", os.O_RDWR | os.O_CREAT)
+    for start, mode in enumerate([fcntl.LOCK_EX, fcntl.LOCK_SH, fcntl.LOCK_EX]):
+        fcntl.lockf(fd, mode, 1, start)
+
+    def is_refused(start):
+        return outcome(fcntl.lockf, fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 1, start) is not None
+
+    return [exit_code(fork(lambda start=start: is_refused(start))) for start in range(3)]
+
+
+@case
 def splice_and_tee():
     near, far = tcp_pair()
     (reader, writer), (copy_reader, copy_writer) = os.pipe(), os.pipe()

@@ -52,6 +52,7 @@ case $WAVETANK_PHASE/$style in
         ;;
     after/stock) read_key a 100 ;;
     after/*) read_key a ;;
+    load/hangs) write_key a 1; event invoke write a 2; sleep 1000 ;;
     load/short) write_key a "$WAVETANK_RUN" ;;
     load/stock) read_key a 100 && write_key a $((${body:-100} - 1)) ;;
     load/hides_errors) write_key a "$WAVETANK_RUN"; read_key a; true ;;
