@@ -74,7 +74,7 @@ fn the_kernel_does_not_print() {
     }
 }
 
-/// The step `clippy` of CI compiles the workspace with `--cfg without_compat`. That keeps our own code
+/// The step `clippy_rest` compiles the workspace with `--cfg without_compat`. That keeps our own code
 /// off the released aliases only if they are all in modules that the flag removes.
 #[test]
 fn released_aliases_are_only_in_compat_modules() {
