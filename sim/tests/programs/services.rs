@@ -195,7 +195,7 @@ fn a_crash_loop_after_the_heal_is_a_liveness_failure() {
 fn on_failure_allows_exactly_its_count_of_restarts() {
     let fails_twice =
         "echo >> starts; [ $(wc -l < starts) -gt 2 ] || exit 1; echo is up; sleep 999";
-    for (count, code, text) in [(1, 3, "n1/db gave up"), (2, 0, "is up")] {
+    for (count, code, text) in [(1, 6, "n1 exited with 1"), (2, 0, "boot 3")] {
         let policy = format!("restart = 'on-failure:{count}'");
         let directory = write_services("service_restart_count", "", (fails_twice, &policy), IDLE);
         assert_output(&directory, TRACE, code, &[text]);

@@ -339,7 +339,7 @@ fn an_operation_that_never_returns_fails_requests_succeed() {
     let tables = "[check]\neventually = ['requests_succeed(1s)']\n";
     project("hangs")
         .run_service("healthy", "hangs", tables, WITHOUT_REPLAYS)
-        .assert_exit_and_phrases(2, &["`write a` of c1 took longer than 1s"]);
+        .assert_exit_and_phrases(2, &["= 2` of c1 took longer than 1s"]);
 }
 
 #[test]
