@@ -32,15 +32,22 @@ fn no_put_is_lost_under_crashes_and_pauses() {
 }
 
 #[test]
-fn runs_are_deterministic() {
-    let (code, lines) = run_example_json("verify shard_swarm --seeds 0..3");
+fn a_run_is_deterministic() {
+    let (code, lines) = run_example_json("verify shard_swarm --seed 0");
+    assert_eq!(code, Some(0), "{lines:?}");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn many_runs_are_deterministic() {
+    let (code, lines) = run_example_json("verify shard_swarm --seeds 0..20");
     assert_eq!(code, Some(0), "{lines:?}");
 }
 
 #[test]
 fn an_early_acknowledgement_is_caught() {
-    let (code, lines) =
-        run_example_json("sweep shard_swarm --seeds 0..20 --plant ack_before_fsync");
+    // If this seed stops failing, `sweep` with the same options finds another.
+    let (code, lines) = run_example_json("run shard_swarm --seed 0 --plant ack_before_fsync");
     assert_eq!(code, Some(1));
-    assert_eq!(lines.last().unwrap()["summary"]["kinds"][0]["check"], "acked_durable");
+    assert_eq!(lines[0]["violations"][0]["check"], "acked_durable");
 }
