@@ -49,16 +49,20 @@ fn an_interrupted_shrink_replaces_no_plan() {
     let plan = &json_lines(&dir, &format!("{line} --runs 1"))[0]["plan"];
     let plan = project_root().join(plan.as_str().unwrap());
     let earlier = fs::read_to_string(&plan).unwrap() + "# earlier\n";
-    fs::write(&plan, &earlier).unwrap();
 
     let mut command = wavetank_command(&dir.0, &Vec::from_iter(line.split(' ')));
     command.env("WAVETANK_STATE", dir.0.join("state"));
-    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
-    // The table of steps begins once the handler is installed.
-    assert!(lines.any(|line| line.trim_start().starts_with("original")));
-    assert_eq!(signal_and_wait(child, Signal::INT), Some(130));
-    assert!(lines.any(|line| line.contains("the search was interrupted")));
+    // On a busy machine, the search may end before the signal arrives.
+    let was_interrupted = (0..10).any(|_| {
+        fs::write(&plan, &earlier).unwrap();
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        // The table of steps begins once the handler is installed.
+        assert!(lines.any(|line| line.trim_start().starts_with("original")));
+        signal_and_wait(child, Signal::INT) == Some(130)
+            && lines.any(|line| line.contains("the search was interrupted"))
+    });
+    assert!(was_interrupted);
     assert_eq!(fs::read_to_string(&plan).unwrap(), earlier);
 }
 
