@@ -233,6 +233,9 @@ impl ClientProgramLoad {
             &client.members,
             &self.project,
         )?;
+        if matches!(phase, WorkloadPhase::Probe(_)) && client.restarts_on_fresh_files() {
+            launch.use_fresh_files();
+        }
         let program = &mut launch.program;
         program.run = op + u64::from(is_read_back);
         let phase_name = if is_read_back { "after" } else { "load" };

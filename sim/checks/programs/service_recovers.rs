@@ -4,7 +4,9 @@
 //! A client that reports no error and no write may have nothing left to write, or may hide its
 //! errors. One that fails may be unable to start twice, for example because it creates its schema.
 //! A run without faults tells these apart from a service that does not recover. A client that cannot
-//! start twice can still start once, so another run saves its first start for after the faults.
+//! start twice can still start once, which `first_start` makes use of.
+
+mod first_start;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +17,13 @@ use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};
 use seed::internal::format_seconds;
-use seed::internal::{ControlResult, ControlRun, ProbeFailure, ServerReaction, ServiceEvent};
+use seed::internal::{
+    ControlResult, ControlRun, FirstStart, ProbeFailure, ServerReaction, ServiceEvent,
+};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use first_start::FirstStartSearch;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, and again after the read-back, a newly started client gets a \
@@ -37,6 +42,7 @@ enum Excuse {
 }
 
 /// A new client that gave up.
+#[derive(Clone)]
 struct Unserved {
     host: usize,
     at_ns: Time,
@@ -45,14 +51,25 @@ struct Unserved {
     excuse: Option<Excuse>,
 }
 
+impl Unserved {
+    fn has_failed_locally(&self) -> bool {
+        matches!(self.excuse, Some(Excuse::CannotRestart(it)) if it.servers == ServerReaction::NotContacted)
+    }
+}
+
 /// What a control run has shown.
 struct Control {
     /// Without faults: the excuses that hold, each with the client's host.
     valid_excuses: Vec<(usize, Excuse)>,
-    /// With late clients: one whose first start was not served, and why, unless another was served.
-    unserved_first_start: Option<(usize, String)>,
-    served_hosts: BTreeSet<usize>,
+    served: Served,
+    /// Whether a new client was served that did not only read.
+    has_served_writer: bool,
+    unserved: Vec<Unserved>,
+    unserved_first_start: Option<Unserved>,
 }
+
+/// The new clients that were served: their host, and whether that was after the read-back.
+type Served = BTreeSet<(usize, bool)>;
 
 /// What one client achieved in the load phase.
 #[derive(Default)]
@@ -73,11 +90,12 @@ struct ServiceRecovers {
     load: BTreeMap<usize, LoadRecord>,
     unserved: Vec<Unserved>,
     valid_excuses: Vec<(usize, Excuse)>,
-    served_hosts: BTreeSet<usize>,
+    served: Served,
+    /// For each new client with a successful operation, whether all of those were reads.
+    has_only_read: BTreeMap<usize, bool>,
     /// What this run has seen, if it has late clients.
-    unserved_first_start: Option<(usize, String)>,
-    /// What the run with late clients has seen, until the one without faults confirms it.
-    suspected_outage: Option<(usize, String)>,
+    unserved_first_start: Option<Unserved>,
+    search: FirstStartSearch,
     /// The warnings about old clients that stayed blocked.
     blocked_clients: Vec<RunNote>,
 }
@@ -113,14 +131,22 @@ impl ServiceRecovers {
         }
     }
 
-    /// A new client that is excused, although its first copy got no service at the end either. That
-    /// may be due to a fault that had not ended yet.
-    fn doubtful_client(&self) -> Option<&Unserved> {
+    /// The starts that may test what the excused clients could not, the most faithful one first.
+    fn useful_first_starts(&self) -> Vec<FirstStart> {
+        let mut untested = self.unserved.iter().filter(|it| !self.search.has_served(it));
+        let has_failed_locally = untested.clone().any(Unserved::has_failed_locally);
+        let mut starts = Vec::from_iter(has_failed_locally.then_some(FirstStart::OnFreshFiles));
+        // A late start is worth its run only if the first copy got no service at the end either. An
+        // idle client has long stopped, but one that cannot restart may have been blocked.
         let has_failed = self.load.values().any(|it| it.has_failed_since);
-        // An idle client has long stopped, but one that cannot restart may have been blocked.
         let may_be_blocked =
             |it: &Unserved| it.excuse != Some(Excuse::Idle) && !self.was_load_served_to_the_end();
-        self.unserved.iter().find(|it| has_failed || may_be_blocked(it))
+        if let Some(client) = untested.find(|it| has_failed || may_be_blocked(it)) {
+            let has_other_load = self.load.keys().any(|host| *host != client.host);
+            starts.extend(has_other_load.then_some(FirstStart::Late(client.host)));
+            starts.push(FirstStart::AllLate);
+        }
+        starts
     }
 
     fn was_load_served_to_the_end(&self) -> bool {
@@ -133,6 +159,12 @@ impl ServiceRecovers {
             HistoryEvent::ProbeStarted { is_after_read_back } => {
                 self.probed_at.get_or_insert(observed.at);
                 self.is_after_read_back = *is_after_read_back;
+            }
+            HistoryEvent::Completed { request, kind: JepsenEventType::Ok, .. }
+            | HistoryEvent::Reported { request, kind: JepsenEventType::Ok, .. }
+                if self.probed_at.is_some() =>
+            {
+                *self.has_only_read.entry(observed.host).or_insert(true) &= request.is_read();
             }
             _ if self.probed_at.is_some() => {}
             HistoryEvent::RunExited { code: 0 } => {
@@ -169,7 +201,7 @@ impl Check for ServiceRecovers {
         match observed.get() {
             Some(ServiceEvent::Served) => {
                 self.served_count += 1;
-                self.served_hosts.insert(observed.host);
+                self.served.insert((observed.host, self.is_after_read_back));
             }
             Some(ServiceEvent::Unserved { why, may_be_idle, failure }) => {
                 let own_failure = failure.filter(|it| it.may_be_own()).map(Excuse::CannotRestart);
@@ -182,7 +214,13 @@ impl Check for ServiceRecovers {
                 });
             }
             Some(ServiceEvent::FirstStartUnserved { why }) => {
-                self.unserved_first_start.get_or_insert((observed.host, why.clone()));
+                self.unserved_first_start.get_or_insert(Unserved {
+                    host: observed.host,
+                    at_ns: observed.at,
+                    is_after_read_back: false,
+                    why: why.clone(),
+                    excuse: None,
+                });
             }
             Some(ServiceEvent::StayedBlocked { request, waited_ns, threads }) => {
                 let client = view.host_name(observed.host);
@@ -220,11 +258,8 @@ impl Check for ServiceRecovers {
     }
 
     fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
-        if self.suspected_outage.is_some() {
-            return Some(ControlRun::WithLateClientsWithoutFaults);
-        }
         if self.first_failure().is_none() {
-            return self.doubtful_client().map(|_| ControlRun::WithLateClients);
+            return self.search.next_run(&self.useful_first_starts());
         }
         self.unserved.iter().any(|it| it.excuse.is_some()).then_some(ControlRun::WithoutFaults)
     }
@@ -232,30 +267,35 @@ impl Check for ServiceRecovers {
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
         let excuses = self.unserved.iter().filter_map(|it| Some((it.host, it.excuse?)));
         let valid = excuses.filter(|(host, excuse)| self.is_valid(*host, *excuse));
-        // Clients may wait for each other, and one that is served is stopped.
-        let first_start = self.unserved_first_start.clone().filter(|_| self.served_count == 0);
         Some(Box::new(Control {
             valid_excuses: valid.collect(),
-            unserved_first_start: first_start,
-            served_hosts: self.served_hosts.clone(),
+            served: self.served.clone(),
+            has_served_writer: self
+                .served
+                .iter()
+                .any(|(host, _)| self.has_only_read.get(host) != Some(&true)),
+            unserved: self.unserved.clone(),
+            unserved_first_start: self.unserved_first_start.clone(),
         }))
     }
 
     fn apply_control_result(&mut self, run: ControlRun, result: ControlResult) {
         let Ok(control) = result.downcast::<Control>() else { return };
-        if run == ControlRun::WithoutFaults {
-            self.valid_excuses = control.valid_excuses;
-        } else if run == ControlRun::WithLateClients {
-            self.suspected_outage = control.unserved_first_start;
-        } else if let Some((host, why)) = self.suspected_outage.take()
-            && control.served_hosts.contains(&host)
-            && let Some(&Unserved { at_ns, .. }) = self.doubtful_client()
-        {
-            let why = format!(
-                "could not test that, so the faults were repeated before its first start. It {why}"
-            );
-            let client = Unserved { host, at_ns, is_after_read_back: false, why, excuse: None };
-            self.unserved = vec![client];
+        match run {
+            ControlRun::WithFirstStart(start) => {
+                self.search.suspect(start, *control, &self.unserved)
+            }
+            ControlRun::WithFirstStartWithoutFaults(_) => {
+                if let Some(outage) = self.search.confirm(&control) {
+                    // The times of a control run mean nothing in this run's timeline.
+                    let same_stage =
+                        |it: &&Unserved| it.is_after_read_back == outage.is_after_read_back;
+                    let at_ns =
+                        self.unserved.iter().find(same_stage).unwrap_or(&self.unserved[0]).at_ns;
+                    self.unserved = vec![Unserved { at_ns, ..outage }];
+                }
+            }
+            _ => self.valid_excuses = control.valid_excuses,
         }
     }
 
@@ -271,9 +311,15 @@ impl Check for ServiceRecovers {
         if self.first_failure().is_none_or(|failure| failure.is_after_read_back) {
             evidence.notes.clone_from(&self.blocked_clients);
         }
-        if let Some(excused) = self.unserved.iter().find(|it| self.is_excused(it)) {
+        let excused = self.unserved.iter().filter(|it| self.is_excused(it));
+        if let Some(excused) = excused.min_by_key(|it| self.search.has_served(it)) {
             let client = view.host_name(excused.host);
             let text = match excused.excuse {
+                _ if self.search.has_served(excused) => format!(
+                    "whether a client can restart: a second start of the command on {client} fails \
+                     even without faults, but in a replay it is served once its files are reset. It {}",
+                    excused.why
+                ),
                 Some(Excuse::CannotRestart(_)) => format!(
                     "whether writes work again: a second start of the command on {client} fails even \
                      without faults; make it restartable (WAVETANK_RUN is 0 only at the first start). \

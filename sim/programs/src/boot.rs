@@ -147,10 +147,14 @@ impl Boot {
                 ports: PortHistory::new(power_cycle.ephemeral_port_count),
             }
         };
-        let KernelMemory { boot_time, power_cycle, tmpfs, ports } = memory;
+        let KernelMemory { boot_time, power_cycle, tmpfs, mut ports } = memory;
         // A container gets new mounts at each start.
-        let tmpfs =
-            if launch.container.is_some() { TmpfsContents::new(&host, launch)? } else { tmpfs };
+        let has_new_mounts = launch.container.is_some() || launch.has_fresh_files;
+        let tmpfs = if has_new_mounts { TmpfsContents::new(&host, launch)? } else { tmpfs };
+        if launch.has_fresh_files {
+            // A port in TIME_WAIT keeps a program from starting just as a stale lock file does.
+            ports.end_time_wait();
+        }
         let installation = Installation::of(&host);
         let tasks = Rc::<Tasks>::default();
         let clocks = Clocks::new(&host, tasks.clone(), boot_time, installation.tick);

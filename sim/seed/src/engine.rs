@@ -31,7 +31,7 @@ use crate::death::Death;
 use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
 use crate::fault::Fault;
-use crate::internal::ProbeStage;
+use crate::internal::{FirstStart, ProbeStage};
 use crate::isolation::Isolator;
 use crate::model::files::SurvivorsByHost;
 use crate::observe::RunObservers;
@@ -124,8 +124,8 @@ pub(crate) struct EngineConfig {
     pub is_control_run: bool,
     /// Whether the clients only read back, as in a control run without load.
     pub skips_load: bool,
-    /// Whether the clients stay idle until they are started as new clients.
-    pub has_late_clients: bool,
+    /// Set in a control run for clients that cannot start twice.
+    pub first_start: Option<FirstStart>,
     /// Whether the run ends as soon as a write is acknowledged.
     pub ends_at_first_write: bool,
     pub operation_mask: Arc<SkippedOps>,
@@ -146,6 +146,12 @@ pub(crate) struct EngineConfig {
     pub cancel_flag: CancelFlag,
     /// See [`host::Host::attachment`].
     pub attachment: Option<host::backend::Attachment>,
+}
+
+impl EngineConfig {
+    pub(crate) fn has_late_clients(&self) -> bool {
+        matches!(self.first_start, Some(FirstStart::Late(_) | FirstStart::AllLate))
+    }
 }
 
 /// The engine's part of a run's result.

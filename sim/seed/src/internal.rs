@@ -88,10 +88,27 @@ pub enum ControlRun {
     WithoutFaults,
     /// The same run up to the heal, which the final fault then follows directly.
     WithoutNewClients,
-    /// The planned faults hit idle servers, and the clients first start `settle` after the heal.
-    WithLateClients,
-    /// The same without faults, which shows whether a late start works at all.
-    WithLateClientsWithoutFaults,
+    /// The same faults, after which new clients start as if for the first time.
+    WithFirstStart(FirstStart),
+    /// That without faults, which shows whether such a start works at all.
+    WithFirstStartWithoutFaults(FirstStart),
+}
+
+/// How a client that cannot start twice still gets to start after the faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FirstStart {
+    /// After the load, each start sees the initial files.
+    OnFreshFiles,
+    /// The client on this host skips the load, and starts `settle` after the heal.
+    Late(usize),
+    /// All clients do, so the faults hit idle servers.
+    AllLate,
+}
+
+impl FirstStart {
+    pub(crate) fn is_late(self, host: usize) -> bool {
+        self == Self::AllLate || self == Self::Late(host)
+    }
 }
 
 /// What a check's instance in a [`ControlRun`] tells its instance in the seed's own run.

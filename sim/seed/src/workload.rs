@@ -14,7 +14,7 @@ use host::settings::Setting;
 use host::{Host, Members};
 
 use crate::event::{ClientEvent, OpOutcome};
-use crate::internal::{OpenRequest, ProbeStage};
+use crate::internal::{FirstStart, OpenRequest, ProbeStage};
 use crate::mask::SkippedOps;
 use crate::observe::ObservedActivity;
 use crate::shared::RunHandle;
@@ -168,6 +168,7 @@ pub struct Client {
     pub(crate) load_duration: Duration,
     pub(crate) scenario_duration: Duration,
     pub(crate) must_be_served: bool,
+    pub(crate) first_start: Option<FirstStart>,
 }
 
 /// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
@@ -204,6 +205,7 @@ impl Client {
             load_duration: Duration::ZERO,
             scenario_duration: Duration::ZERO,
             must_be_served: false,
+            first_start: None,
         }
     }
 
@@ -223,6 +225,12 @@ impl Client {
     #[doc(hidden)]
     pub fn must_be_served(&self) -> bool {
         self.must_be_served
+    }
+
+    /// Whether, as a new client, it must not see the files that it has left on its host.
+    #[doc(hidden)]
+    pub fn restarts_on_fresh_files(&self) -> bool {
+        self.first_start == Some(FirstStart::OnFreshFiles)
     }
 
     /// A random stream that is the same for all clients of this workload.

@@ -218,17 +218,84 @@ fn a_client_that_cannot_start_twice_is_the_fault_of_the_test() {
         .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
 }
 
+const SHORT_RUN: &str = "--set duration=1300ms within=200ms settle=300ms";
+const RECOVERS: &str = "[check]\nalways = ['acked_durable']\nservice_recovers = true\n";
+
 #[test]
-fn a_client_that_cannot_start_twice_tests_recovery_with_its_first_start() {
+fn a_client_that_its_own_files_keep_from_starting_tests_recovery_without_them() {
+    let dir = project("once_fresh");
+    let (tables, options) =
+        (format!("{CRASH}{RECOVERS}"), format!("{SHORT_RUN} {WITHOUT_REPLAYS}"));
+    dir.run_service("read_only_after_busy_crash", "once_impatient", &tables, &options)
+        .assert_exit_and_phrases(2, &["faults were healed", "with its files reset"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn one_refused_write_blames_no_server_although_the_client_exits_at_it() {
+    let options = format!("{SHORT_RUN} {WITHOUT_REPLAYS}");
+    project("once_impatient")
+        .run_service("fails_first_write", "once_impatient", &format!("{CRASH}{RECOVERS}"), &options)
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART, "served once its files are reset"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_client_that_cannot_start_twice_tests_recovery_from_the_final_fault() {
+    let options = format!("{SHORT_RUN} {WITHOUT_REPLAYS}");
+    project("once_final")
+        .run_service("read_only_after_crash", "once_locally", RECOVERS, &options)
+        .assert_exit_and_phrases(2, &["after the read-back", "with its files reset"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_client_that_registers_once_tests_recovery_with_a_late_start() {
     let dir = project("once_late");
-    let checks = "[check]\nalways = ['acked_durable']\nservice_recovers = true\n";
-    let options = format!("--set duration=1500ms within=200ms settle=500ms {WITHOUT_REPLAYS}");
-    dir.run_service("read_only_after_crash", "once_locally", &format!("{CRASH}{checks}"), &options)
-        .assert_exit_and_phrases(2, &["repeated before its first start", "no write acknowledged"]);
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    let options = format!("{SHORT_RUN} {WITHOUT_REPLAYS}");
+    let phrases = ["repeated before its first start", "no write acknowledged"];
+    dir.run_service("refuses_after_crash", "once_409", &tables, &options)
+        .assert_exit_and_phrases(2, &phrases);
     // The first copy is refused to the end here too, but only because the server is still down.
-    let long_crash = CRASH.replace("100ms", "10s");
-    dir.run_service("healthy", "once_locally", &format!("{long_crash}{checks}"), &options)
+    dir.run_service("healthy", "once_409", &tables.replace("100ms", "10s"), &options)
         .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+
+    // This bug needs the load of the other client.
+    let tables = format!("clients = 2\n{tables}");
+    dir.run_service("read_only_after_busy_crash", "once_each", &tables, &options)
+        .assert_exit_and_phrases(2, &phrases);
+    dir.run_service("fails_first_write", "once_each", &tables.replace("100ms", "10s"), &options)
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_client_that_saves_a_hint_for_its_next_start_blames_no_server() {
+    let tables = format!("{CRASH}[check]\nservice_recovers = true\n");
+    // The server refuses only the key that the client tries without its hint.
+    project("once_hint")
+        .run_service("refuses_after_crash", "saves_hint", &tables, SHORT_RUN)
+        .assert_exit_and_phrases(0, &[CANNOT_RESTART]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn other_clients_do_not_hide_what_a_first_start_shows() {
+    let dir = project("once_mixed");
+    let tables = format!("clients = 2\n{CRASH}[check]\nservice_recovers = true\n");
+    for (styles, phrase) in [
+        ("once_both once_locally", "with its files reset"),
+        ("once_409 reader", "repeated before its first start"),
+    ] {
+        dir.run_service(
+            "refuses_after_crash",
+            styles,
+            &tables,
+            &format!("{SHORT_RUN} {WITHOUT_REPLAYS}"),
+        )
+        .assert_exit_and_phrases(2, &[phrase]);
+    }
 }
 
 #[test]
@@ -238,7 +305,7 @@ fn a_late_first_start_that_never_works_blames_no_server() {
     let tables = format!("{pause}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
     dir.run_service(
         "expires_when_idle",
-        "once_locally",
+        "once_409",
         &tables,
         "--set duration=1500ms within=200ms settle=500ms",
     )
@@ -250,11 +317,11 @@ fn a_client_that_cannot_start_to_read_back_is_a_mistake() {
     let dir = project("once_in_any_phase");
     let tables =
         format!("{CRASH}[check]\nalways = ['command_succeeds']\nservice_recovers = true\n");
-    let options = "--set duration=1500ms within=200ms settle=500ms";
-    dir.run_service("healthy", "once_in_any_phase", &tables, options)
+    let options = format!("{SHORT_RUN} {WITHOUT_REPLAYS}");
+    dir.run_service("healthy", "once_in_any_phase", &tables, &options)
         .assert_exit_and_phrases(6, &["nothing was read back", "make it restartable"]);
     // Without a server, what cannot restart is the system under test.
-    dir.run_service("healthy", "embedded", &tables, options)
+    dir.run_service("healthy", "embedded", &tables, &options)
         .assert_exit_and_phrases(1, &["command_succeeds"]);
 }
 
@@ -265,7 +332,7 @@ fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
     let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
     for style in ["once_500", "once_locally"] {
         dir.run_service("healthy", style, &tables, "")
-            .assert_exit_and_phrases(0, &["not checked: whether writes work", CANNOT_RESTART]);
+            .assert_exit_and_phrases(0, &["not checked", CANNOT_RESTART]);
     }
     let unjudged = format!("{CRASH}[check]\nservice_recovers = true\nmin_acks = 0\n");
     dir.run_service("healthy", "once_silent", &unjudged, "")
@@ -340,6 +407,15 @@ fn an_operation_that_never_returns_fails_requests_succeed() {
     project("hangs")
         .run_service("healthy", "hangs", tables, WITHOUT_REPLAYS)
         .assert_exit_and_phrases(2, &["= 2` of c1 took longer than 1s"]);
+    // This one waits for no server, so only the list of open operations shows it.
+    project("hangs_silently")
+        .run_service(
+            "healthy",
+            "hangs_silently",
+            &format!("{tables}min_acks = 0\n"),
+            WITHOUT_REPLAYS,
+        )
+        .assert_exit_and_phrases(2, &["hangs_silently` of c1 took longer than 1s"]);
 }
 
 #[test]

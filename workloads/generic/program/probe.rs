@@ -230,6 +230,13 @@ impl Probe<'_> {
         if error.is_none() && run.prints_invocations && run.has_succeeded && !has_attempted_write {
             return unchecked("only reads");
         }
+        // With the address of the new leader, say, its next start might have been served.
+        if self.client.restarts_on_fresh_files()
+            && run.has_exited
+            && contacts.may_have_saved_reply()
+        {
+            return unchecked("saves something for its next start");
+        }
         self.client.record_blocked_threads();
         let goal = match &self.habits {
             habits if habits.has_attempted_write => "had no write acknowledged",

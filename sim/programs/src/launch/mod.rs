@@ -139,6 +139,8 @@ pub struct Launch {
     pub disk_image: Option<Tree>,
     /// The file system that is mounted instead of the host's disk.
     pub(crate) scratch_disk: Option<SharedFileSystem>,
+    /// Whether the program sees the initial files, and none that earlier programs on its host left.
+    pub(crate) has_fresh_files: bool,
     /// What is copied onto a new disk before `program.files`.
     pub(crate) file_mappings: Vec<files::FileMapping>,
     pub(crate) hostname: Option<String>,
@@ -187,6 +189,7 @@ impl Launch {
             crash_model: CrashModel::Ext4,
             disk_image: None,
             scratch_disk: None,
+            has_fresh_files: false,
             file_mappings: Vec::new(),
             hostname: None,
             container: None,
@@ -203,6 +206,12 @@ impl Launch {
     #[doc(hidden)]
     pub fn record_contacts(&mut self, contacts: &ServerContacts) {
         self.contacts = Some(contacts.clone());
+    }
+
+    /// Gives the program a copy of the initial files, which lasts until it ends, and frees all ports.
+    #[doc(hidden)]
+    pub fn use_fresh_files(&mut self) {
+        self.has_fresh_files = true;
     }
 
     pub(crate) fn effective_crash_model(&self) -> CrashModel {

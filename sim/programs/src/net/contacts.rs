@@ -41,6 +41,7 @@ struct Contacts {
     connections: BTreeMap<u64, Connection>,
     next_connection_id: u64,
     has_queried_dns: bool,
+    may_have_saved_reply: bool,
     longest_wait: Option<ServerWait>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
@@ -101,6 +102,11 @@ impl ServerContacts {
         self.0.lock().last_responses.values().any(|response| *response == Response::Reply)
     }
 
+    /// Whether the command has changed a file since it first tried to reach a server.
+    pub fn may_have_saved_reply(&self) -> bool {
+        self.0.lock().may_have_saved_reply
+    }
+
     /// The oldest request that has no reply at `now_ns`.
     pub fn current_wait(&self, now_ns: u64) -> Option<ServerWait> {
         let contacts = self.0.lock();
@@ -125,6 +131,11 @@ impl ServerContacts {
         contacts.connections.insert(id, connection);
         contacts.last_responses.insert(server, Response::NoConnection);
         Contact { contacts: self.clone(), host: host.clone(), id, server }
+    }
+
+    pub(crate) fn on_file_change(&self) {
+        let mut contacts = self.0.lock();
+        contacts.may_have_saved_reply |= !contacts.last_responses.is_empty();
     }
 
     pub(super) fn on_dns_query(&self) {

@@ -58,7 +58,7 @@ pub struct Network {
     /// Whether the peers are Wavetank's own nodes, which exchange length-prefixed messages.
     is_framed: bool,
     /// Set for a client's command.
-    contacts: Option<ServerContacts>,
+    pub contacts: Option<ServerContacts>,
     next_socket_id: Cell<u64>,
     /// Stands for the hash by which Linux spreads connections over the listeners of a port.
     reuse_port_rng: RefCell<Rng>,

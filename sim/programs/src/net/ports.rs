@@ -87,6 +87,10 @@ impl PortHistory {
     pub fn new(ephemeral_count: u16) -> PortHistory {
         PortHistory { time_wait: BTreeMap::new(), ephemeral_count: ephemeral_count.into() }
     }
+
+    pub fn end_time_wait(&mut self) {
+        self.time_wait.clear();
+    }
 }
 
 type SocketsById = BTreeMap<u64, Weak<Socket>>;

@@ -136,12 +136,12 @@ impl Vfs {
     ) -> io::Result<Vfs> {
         let now = mount::now(&host.clock());
         let device = host.service::<Box<dyn BlockDevice>>();
-        let device = device.filter(|_| launch.scratch_disk.is_none());
+        let device = device.filter(|_| launch.scratch_disk.is_none() && !launch.has_fresh_files);
         let disk = match &device {
             _ if let Some(files) = &launch.scratch_disk => files.clone(),
             Some(device) if let Some(files) = device.mount() => files,
             Some(device) => device.format(disk_tree(launch, now)?, launch.effective_crash_model()),
-            // A real host has no simulated disk, so the files last as long as the program.
+            // Without a simulated disk, as on a real host, the files last as long as the program.
             None => in_memory(disk_tree(launch, now)?),
         };
         let is_crash_test = launch.disk_image.is_some();

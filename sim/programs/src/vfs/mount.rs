@@ -16,6 +16,7 @@ use super::inotify::Watches;
 use crate::abi::{AccessMode, InotifyMask, SysResult};
 use crate::context::Context;
 use crate::debug::caller;
+use crate::net::contacts::ServerContacts;
 use crate::sched::round_down;
 
 pub(super) fn now(clock: &Clock) -> Timestamp {
@@ -86,8 +87,9 @@ impl Mount {
         let now = self.now();
         let first = self.files().next_operation();
         let result = self.change_without_caller(|files| change(files, now));
-        if self.device.is_some() && self.files().next_operation() > first {
-            ctx.machine.has_changed_disk.set(true);
+        if self.files().next_operation() > first {
+            ctx.machine.has_changed_disk.update(|it| it || self.device.is_some());
+            ctx.machine.network.contacts.iter().for_each(ServerContacts::on_file_change);
         }
         let Some(probe) = &self.probe else { return result };
         let host = ctx.machine.host.name();

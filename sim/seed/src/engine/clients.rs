@@ -83,6 +83,7 @@ impl Engine {
             load_duration: Duration::from_nanos(self.config.load_phase_ns),
             scenario_duration: self.config.scenario_duration,
             must_be_served: self.config.probes_service,
+            first_start: self.config.first_start,
         };
         let has_finished = Arc::new(AtomicBool::new(false));
         let finished = has_finished.clone();

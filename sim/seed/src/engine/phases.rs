@@ -150,11 +150,13 @@ impl Engine {
         self.next_condition_check_at = now + CONDITION_POLL_NS;
         let numbers = self.config.load_clients.iter().copied().filter(|_| !self.config.skips_load);
         let numbers = numbers.collect();
-        if self.config.has_late_clients {
-            // The load phase, and with it every fault, ends when its last client does.
-            return self.start_clients(numbers, |_, _| Box::pin(std::future::pending()));
-        }
-        self.start_clients(numbers, |workload, client| workload.load(client));
+        self.start_clients(numbers, |workload, client| {
+            if client.first_start.is_some_and(|start| start.is_late(client.host_index)) {
+                // The load phase, and with it every fault, ends when its last client does.
+                return Box::pin(std::future::pending());
+            }
+            workload.load(client)
+        });
     }
 
     /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were

@@ -67,7 +67,7 @@ impl Engine {
     pub(super) fn poll_hosts(&mut self, now: Time, started_at: Time) {
         let unmet = self.unmet_liveness_checks();
         // A first start may expect servers that are ready, as it finds them after their boot.
-        let is_waiting = self.config.has_late_clients
+        let is_waiting = self.config.has_late_clients()
             || !unmet.is_empty()
             || self.is_any_host_starting(now - started_at)
             || self.is_any_host_restarting();

@@ -146,7 +146,7 @@ pub(super) fn build_run_setup(
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
         is_control_run: false,
         skips_load: false,
-        has_late_clients: false,
+        first_start: None,
         ends_at_first_write: false,
         final_fault: sample_final_fault(scenario, details, options.seed),
         recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),

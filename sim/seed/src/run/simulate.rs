@@ -128,7 +128,7 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
         weave: options.weave,
         ..Options::seed(options.seed)
     };
-    if !matches!(control, ControlRun::WithoutNewClients | ControlRun::WithLateClients) {
+    if !matches!(control, ControlRun::WithoutNewClients | ControlRun::WithFirstStart(_)) {
         let plan = variant.plan.take().unwrap_or_default();
         variant.plan = Some(Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan });
         variant.branch = None;
@@ -144,10 +144,15 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
             }
             ControlRun::WithoutFaults => config.final_fault = FinalFault::None,
             ControlRun::WithoutNewClients => config.probes_service = false,
-            ControlRun::WithLateClients | ControlRun::WithLateClientsWithoutFaults => {
-                config.has_late_clients = true;
-                config.read_back_check_name = None;
+            ControlRun::WithFirstStart(start) => config.first_start = Some(start),
+            ControlRun::WithFirstStartWithoutFaults(start) => {
+                config.first_start = Some(start);
+                config.final_fault = FinalFault::None;
             }
+        }
+        if config.has_late_clients() {
+            // Their only start comes before the read-back.
+            config.read_back_check_name = None;
         }
         config
     };

@@ -1,6 +1,7 @@
 #!/bin/bash
 # A client of service.c. Its argument selects how it reports, and what it does.
-style=$1
+# Several styles go to the clients in order.
+style=${*:WAVETANK_CLIENT % $# + 1:1}
 
 # request METHOD KEY [VALUE]: sets `status` and `body`.
 request() {
@@ -53,6 +54,14 @@ case $WAVETANK_PHASE/$style in
     after/stock) read_key a 100 ;;
     after/*) read_key a ;;
     load/hangs) write_key a 1; event invoke write a 2; sleep 1000 ;;
+    load/hangs_silently) request PUT a 1; [ "$WAVETANK_RUN" = 0 ] || sleep 1000 ;;
+    load/saves_hint)
+        [ ! -e started ] && : > started || exit
+        while write_key "$(cat hint 2> /dev/null || echo a)" 1; do sleep 0.1; done
+        echo b > hint
+        exit 1
+        ;;
+    load/reader) while sleep 0.1; do read_key a; done ;;
     load/short) write_key a "$WAVETANK_RUN" ;;
     load/stock) read_key a 100 && write_key a $((${body:-100} - 1)) ;;
     load/hides_errors) write_key a "$WAVETANK_RUN"; read_key a; true ;;
@@ -62,14 +71,18 @@ case $WAVETANK_PHASE/$style in
         while sleep 0.1; do request PUT a 1; done
         ;;
     load/steady | load/no_timeout | load/once_*)
-        # These cannot start twice. The server refuses the first two with the status in their name.
+        # These cannot start twice. The server refuses those that create a key, with the status in that key.
         case $style in
             once_409 | once_500) request PUT "create_${style#once_}" 1 || exit ;;
-            once_locally | once_unread) [ ! -e started ] && : > started || exit ;;
+            once_each) request PUT "create_409_$WAVETANK_CLIENT" 1 || exit ;;
+            once_both) [ ! -e started ] && : > started && request PUT create_409 1 || exit ;;
+            once_locally | once_unread | once_impatient) [ ! -e started ] && : > started || exit ;;
         esac
         for ((value = WAVETANK_RUN * 1000; ; value++)); do
             event invoke write a $value
-            if request PUT a $value; then event ok write a $value; else event info write a $value; fi
+            if request PUT a $value; then result=ok; else result=info; fi
+            event $result write a $value
+            [ $result/"$style" != info/once_impatient ] || exit 1
             sleep 0.1
         done
         ;;

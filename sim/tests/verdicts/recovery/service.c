@@ -17,7 +17,7 @@ enum { PORT = 8080, BACKEND_PORT = 9000, SLOW_MS = 100 };
 
 static const char *mode;
 static char host[100];
-static int seconds, write_count, has_backend, has_crashed, has_restarted;
+static int seconds, write_count, has_backend, has_crashed, had_data_at_crash, has_restarted;
 static long started_ms, last_wall_ms;
 static pthread_mutex_t store_lock = PTHREAD_MUTEX_INITIALIZER;
 static int free_connections = 1, is_fenced, is_breaker_open, backend = -1, has_lost_backend;
@@ -84,9 +84,12 @@ static void *echo(void *argument) {
 static int put(const char *name, const char *value, long length) {
     if (is("read_only_after_crash") && has_crashed) return 500;
     if (strncmp(name, "kcreate_", 8) == 0 && exists(name)) return atoi(name + 8);
+    if (is("read_only_after_busy_crash") && had_data_at_crash && strcmp(name, "ka") == 0) return 403;
+    if (is("refuses_after_crash") && has_crashed && strcmp(name, "ka") == 0) return 403;
+    if (is("fails_first_write") && has_restarted && !write_count++) return 502;
     if (is("runs_out_of_writes") && ++write_count > 5) return 500;
     if (is("runs_out_of_quota") && ++write_count > 5) return 403;
-    if (is("expires_when_idle") && !write_count++ && now_ms(CLOCK_MONOTONIC) > started_ms + 2000) mode = "expired";
+    if (is("expires_when_idle") && strcmp(name, "ka") == 0 && !write_count++ && now_ms(CLOCK_MONOTONIC) > started_ms + 2000) mode = "expired";
     if (is("expired")) return 403;
     if (is("drops_writes") && has_restarted) return 200;
     if (is("never_overwrites") && has_restarted && exists(name)) return 500;
@@ -172,6 +175,7 @@ int main(int argc, char **argv) {
     has_backend = argc > 3 && strcmp(argv[3], "n2") == 0;
     int is_backend = argc > 3 && !has_backend;
     has_crashed = exists("running");
+    had_data_at_crash = has_crashed && exists("ka");
     has_restarted = exists("created");
     started_ms = now_ms(CLOCK_MONOTONIC);
     signal(SIGPIPE, SIG_IGN);
