@@ -59,8 +59,10 @@ fn an_interrupted_shrink_replaces_no_plan() {
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
         // The table of steps begins once the handler is installed.
         assert!(lines.any(|line| line.trim_start().starts_with("original")));
-        signal_and_wait(child, Signal::INT) == Some(130)
-            && lines.any(|line| line.contains("the search was interrupted"))
+        let code = signal_and_wait(child, Signal::INT);
+        let was_interrupted = lines.any(|line| line.contains("the search was interrupted"));
+        assert!(code == Some(130) || (code == Some(0) && !was_interrupted), "{code:?}");
+        was_interrupted
     });
     assert!(was_interrupted);
     assert_eq!(fs::read_to_string(&plan).unwrap(), earlier);

@@ -330,9 +330,12 @@ fn a_client_that_cannot_start_to_read_back_is_a_mistake() {
 fn a_client_that_cannot_start_twice_is_excused_however_it_fails() {
     let dir = project("once_styles");
     let tables = format!("{CRASH}[check]\nalways = ['acked_durable']\nservice_recovers = true\n");
-    for style in ["once_500", "once_locally"] {
+    for (style, note) in [
+        ("once_500", "not checked: whether writes work"),
+        ("once_locally", "not checked: whether a client can restart"),
+    ] {
         dir.run_service("healthy", style, &tables, "")
-            .assert_exit_and_phrases(0, &["not checked", CANNOT_RESTART]);
+            .assert_exit_and_phrases(0, &[note, CANNOT_RESTART]);
     }
     let unjudged = format!("{CRASH}[check]\nservice_recovers = true\nmin_acks = 0\n");
     dir.run_service("healthy", "once_silent", &unjudged, "")
