@@ -168,6 +168,13 @@ host::events! {
         fn warns(&self) -> bool {
             self.logger_and_severity().is_some_and(|(_, severity)| severity == Severity::Warn)
         }
+
+        fn lease_change(&self) -> Option<host::internal::LeaseChange> {
+            let GridEvent::LeaseHeld { partition, until_ns, .. } = self else { return None };
+            // Counted from the top, so that they differ from the ids of Raft groups.
+            let group = u32::MAX - partition;
+            Some(host::internal::LeaseChange { group, expiry: Some(host::Mono(*until_ns)) })
+        }
     }
 }
 

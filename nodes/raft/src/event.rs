@@ -66,6 +66,15 @@ macro_rules! events {
                     matches!(self, RaftEvent::DiskFull { .. } | RaftEvent::DiskHangs { .. })
                 }
 
+                fn lease_change(&self) -> Option<host::internal::LeaseChange> {
+                    let expiry = match self {
+                        RaftEvent::LeaseHeld { until_ns, .. } => Some(host::Mono(*until_ns)),
+                        RaftEvent::LeaseEnded { .. } => None,
+                        _ => return None,
+                    };
+                    Some(host::internal::LeaseChange { group: self.group(), expiry })
+                }
+
                 fn role(&self) -> Option<Role> {
                     match self {
                         _ if self.group() > 1 => None,

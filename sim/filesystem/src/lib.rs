@@ -66,7 +66,9 @@ mod tree;
 
 pub use activity::{MetadataChange, PendingWrite};
 pub use contents::{Contents, PAGE_BYTES, SECTOR_BYTES};
-pub use file_system::{ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, SUPERBLOCK, flat};
+pub use file_system::{
+    ErrorCursor, FILE_BYTES_MAX, FileSystem, RenameMode, SUPERBLOCK, UsageChange, flat,
+};
 pub use inode::{
     Attributes, Dentry, FileType, Inode, InodeNumber, LowerDirectory, ROOT, Timestamp, USER_ID,
 };

@@ -107,6 +107,13 @@ impl Tree {
         files
     }
 
+    /// The regular files below a directory. Any other inode has none.
+    pub fn files_below(&self, directory: InodeNumber) -> Vec<InodeNumber> {
+        let mut files = Vec::new();
+        self.collect_files(directory, "", &mut files);
+        files
+    }
+
     fn collect_files(&self, directory: InodeNumber, prefix: &str, files: &mut Vec<InodeNumber>) {
         let has_directories =
             self[directory].directory().is_some_and(|it| it.subdirectory_count > 0);

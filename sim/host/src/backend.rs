@@ -425,6 +425,11 @@ pub trait Backend: Send + Sync + 'static {
     fn isolation(&self) -> Option<crate::internal::Isolation> {
         None
     }
+    /// Adds to the series of the run. It does not affect the run.
+    #[doc(hidden)]
+    fn report_usage(&self, usage: crate::internal::Usage) {
+        let _ = usage;
+    }
     /// The virtual time of the run, if one is in progress.
     fn virtual_time_ns(&self) -> Option<u64> {
         None

@@ -55,6 +55,11 @@ pub trait Event: Any + Debug {
     fn deposes_other_leaders(&self) -> bool {
         false
     }
+    /// How the event changes a lease. Either all events of a name do that, or none does.
+    #[doc(hidden)]
+    fn lease_change(&self) -> Option<crate::internal::LeaseChange> {
+        None
+    }
     /// The line of output that the event reports, which fault triggers can match.
     fn printed_line(&self) -> Option<&str> {
         None

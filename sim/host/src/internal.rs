@@ -1,6 +1,7 @@
 //! What Wavetank's own crates need from each other. It is not part of the supported API, and may
 //! change in any version.
 
+pub mod causes;
 pub mod invariants;
 pub mod minimise;
 pub mod nagle;
@@ -25,6 +26,26 @@ pub const SYSCALL_WORK: &str = "system_calls";
 /// Adds a refusal to the report of a simulated run.
 pub fn note_refusal(host: &Host, refusal: Refusal) {
     host.backend.note_refusal(refusal);
+}
+
+/// What a runtime knows about its use of the host, and the simulator's models do not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usage {
+    /// The runtime has opened or closed files of the disk.
+    Files,
+    /// The host's processes now have this many file descriptors.
+    Descriptors(u64),
+    /// They now have this many bytes of resident anonymous memory on the real machine.
+    RealMemory(u64),
+}
+
+/// A change to a lease of the host that emits an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseChange {
+    /// Tells apart the leases that a host may hold concurrently.
+    pub group: u32,
+    /// When it expires on the host's clock, or `None` if the host has released it.
+    pub expiry: Option<crate::Mono>,
 }
 
 /// What a host does in a run of its own.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use host::internal::causes::{self, Resumption};
 use host::internal::{SYSCALL_WORK, StackFrame};
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
@@ -181,6 +182,7 @@ impl Boot {
                 machine.scheduler.poll_woken();
                 turn::wake_spinning_threads(machine);
                 machine.scheduler.poll_woken();
+                machine.usage.report(machine);
                 if let Some(exit) = self.exit(first, sidecars, machine.is_stopping.get()) {
                     return Poll::Ready(Err(exit));
                 }
@@ -198,7 +200,15 @@ impl Boot {
                 }
             };
             machine.turns.update(|turns| turns + 1);
-            turn::run(&Context { machine: machine.clone(), thread }, resume)?;
+            let ctx = Context { machine: machine.clone(), thread };
+            let run_turn = || turn::run(&ctx, resume);
+            causes::run_as(
+                ctx.thread.strand,
+                Some(&ctx.thread.name),
+                Resumption::Continues,
+                run_turn,
+            )?;
+            drop(ctx);
             if machine.quota.is_exceeded() {
                 // The engine ends the run, which kills the processes.
                 return std::future::pending().await;

@@ -70,6 +70,7 @@ mod sched;
 mod syscall;
 mod test_commands;
 mod tracer;
+mod usage;
 mod variation;
 mod vfs;
 

@@ -19,6 +19,7 @@ use crate::quota::Quota;
 use crate::sched::futex::Futexes;
 use crate::sched::{Clocks, Scheduler, Tasks, Watchdog};
 use crate::tracer::SharedPages;
+use crate::usage::UsageReporter;
 use crate::variation::{Installation, PID_AFTER_WRAP, PID_MAX, PowerCycle};
 use crate::vfs::Vfs;
 
@@ -36,6 +37,7 @@ pub struct Machine {
     pub scheduler: Scheduler,
     pub watchdog: Watchdog,
     pub quota: Quota,
+    pub usage: UsageReporter,
     /// Chooses the instruction at which a thread is held.
     pub hold_rng: RefCell<Rng>,
     pub futexes: Futexes,
@@ -84,6 +86,7 @@ impl Machine {
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),
             quota: Quota::new(&host),
+            usage: UsageReporter::default(),
             debugger: Debugger::new(&host),
             ignored_assertions: launch.ignored_assertions.clone(),
             futexes: Futexes::default(),

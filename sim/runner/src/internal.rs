@@ -1,14 +1,18 @@
 //! What only Wavetank's own crates use. It may change in any version.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
+    BusyThread, Lapse, LapseKind, OperationClass, OperationShares, Place, Quantity, Queue,
+    RunSeries, Series, SeriesRecorder, SeriesUnit, Share, Shares, TimeBreakdown, Wait,
+};
+pub use seed::internal::{
     Cancellation, Death, DeathCause, Facility, FinalLoss, IDLE_GAP_NS, RunError, SiteId, ci_weight,
     exit_process, explicit_settings, groups_by_host, try_run_until, with_sites,
 };
-use seed::observe::RunObservers;
+use seed::observe::{ObservedActivity, Observer, RunObservers};
 use seed::outcome::{Outcome, OutcomeWithEvidence};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -22,6 +26,19 @@ pub use crate::shrink::strategy::last_occurrence;
 #[cfg(feature = "full")]
 use crate::study::LoadedStudy;
 pub use crate::sweep::budget::share_of_budget;
+
+/// An observer that records nothing. A run with any observer has a [`TimeBreakdown`].
+pub fn idle_observer() -> Arc<Mutex<dyn Observer>> {
+    struct Idle;
+
+    impl Observer for Idle {
+        fn begin(&mut self, _: &[&str], _: usize) {}
+
+        fn see(&mut self, _: seed::Time, _: &ObservedActivity<'_>) {}
+    }
+
+    Arc::new(Mutex::new(Idle))
+}
 
 /// Runs one seed. If the run has no outcome, the error's message starts with any `context`, and its
 /// exit code tells invalid input from a failure of the simulator.

@@ -108,17 +108,28 @@ pub fn run_scenarios_parallel(
     stop: ShouldStopFn<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BTreeMap<usize, Outcome>, Error> {
+    let runs = run_scenarios_with_evidence(session, requests, stop, progress)?;
+    Ok(runs.into_iter().map(|(index, run)| (index, run.outcome)).collect())
+}
+
+/// Like [`run_scenarios_parallel`], with everything that the runs have recorded.
+pub(crate) fn run_scenarios_with_evidence(
+    session: &Session,
+    requests: &[(&Arc<Scenario>, Options)],
+    stop: ShouldStopFn<'_>,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<BTreeMap<usize, OutcomeWithEvidence>, Error> {
     let mut done = BTreeMap::new();
     let mut failed = 0;
     let run_one = |i: usize| {
         let (scenario, options) = &requests[i];
         let run = run_until(scenario, session.registry, options, stop).transpose()?;
-        Some(run.map(|run| run.outcome).map_err(|error| Error::of_run("", &error)))
+        Some(run.map_err(|error| Error::of_run("", &error)))
     };
     progress(0, 0);
     parallel_for_each(requests.len(), jobs_or_cpu_count(None), stop, run_one, |i, outcome| {
         let Some(outcome) = outcome else { return };
-        failed += u64::from(outcome.as_ref().is_ok_and(Outcome::failed));
+        failed += u64::from(outcome.as_ref().is_ok_and(|run| run.outcome.failed()));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);
     });

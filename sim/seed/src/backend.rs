@@ -17,7 +17,7 @@ use host::backend::{
     Attachment, Backend, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
     RetainedState, TaskId, ThreadId, Ticket,
 };
-use host::internal::Refusal;
+use host::internal::{Refusal, Usage};
 use host::program::{ProgramThread, ScenarioNames};
 use host::tcp::TcpSetting;
 use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall, Work};
@@ -473,6 +473,20 @@ impl Backend for SimBackend {
         self.with_world(|w| {
             w.cpus.program_holds(self.host_index).hold(&mut w.env, self.host_index, thread)
         })?
+    }
+
+    fn report_usage(&self, usage: Usage) {
+        let host = self.host_index;
+        self.with_world(|World { env, storage, .. }| {
+            let now = env.now();
+            match usage {
+                Usage::Files => {}
+                Usage::Descriptors(count) => env.series.on_descriptors(now, host, count),
+                Usage::RealMemory(bytes) => env.series.on_real_memory(now, host, bytes),
+            }
+            // Closing the last descriptor of a deleted file frees its space.
+            storage.disk(host).report_usage(env);
+        });
     }
 
     fn virtual_time_ns(&self) -> Option<u64> {

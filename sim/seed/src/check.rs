@@ -14,7 +14,8 @@ use crate::Time;
 pub use crate::event::PhaseTimes;
 use crate::evidence::{CheckEvidence, ViolationKind};
 use crate::internal::{ControlResult, ControlRun};
-use crate::world::World;
+use crate::series::{DirectoryPeak, Quantity};
+use crate::world::{MadsimApi, World};
 
 /// An event with its time and origin, as passed to a check.
 pub struct ObservedEvent<'a> {
@@ -197,6 +198,26 @@ impl CheckView<'_> {
     /// The number of the host's files whose names start with `prefix`, durable or not.
     pub fn file_count_with_prefix(&self, host: usize, prefix: &str) -> usize {
         self.world.storage.disk(host).file_count_with_prefix(prefix)
+    }
+
+    /// The exact peak so far of a node's `DiskUsed`, `OpenFiles` or `Connections`. `None` if the nodes
+    /// keep them in madsim, where the models cannot count them.
+    #[doc(hidden)]
+    pub fn peak_of(&self, node: usize, quantity: Quantity) -> Option<u64> {
+        let api = if quantity == Quantity::Connections { MadsimApi::Net } else { MadsimApi::Fs };
+        (!self.world.uses(api)).then(|| self.world.env.series.peak(node, quantity))
+    }
+
+    /// The exact peak so far of a node's top-level directory `name`, if it has had a file.
+    #[doc(hidden)]
+    pub fn peak_of_directory(&self, node: usize, name: &str) -> Option<DirectoryPeak> {
+        self.world.env.series.disk_usage(node).peak_of_directory(name.trim_end_matches('/'))
+    }
+
+    /// Whether the host's node has ever told the memory model of an allocation, or asked it to collect.
+    #[doc(hidden)]
+    pub fn declares_memory(&self, host: usize) -> bool {
+        self.world.memory.is_declared(host)
     }
 
     /// The current memory use of the host's process, in bytes.

@@ -4,6 +4,7 @@
 
 mod conclude;
 pub(crate) mod idle;
+mod recording;
 mod sites;
 
 use std::any::{Any, TypeId};
@@ -149,7 +150,7 @@ struct EventSubscribers {
     event_name: &'static str,
     event_type: TypeId,
     check_indices: Vec<usize>,
-    /// Whether the type is one of `BUILTIN_EVENT_TYPES`.
+    /// Whether the type is one of `BUILTIN_EVENT_TYPES`, or the events change a lease.
     is_builtin: bool,
     /// Whether any trigger can match these events. `None` until that is first needed.
     may_trigger: Option<bool>,
@@ -251,10 +252,13 @@ impl History {
             self.host_roles[host] = Some(role);
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
+            world.env.series.on_roles(now, role, &self.host_roles[world.env.hosts.node_indices()]);
+            world.env.trace(|tracer| tracer.on_role(host, role, &self.host_roles));
         }
         let subscribers =
             find_subscribers(&mut self.subscribers, &self.active_checks, (event, event_name));
         if self.subscribers[subscribers].is_builtin {
+            recording::record_for_reports(world, host, event);
             self.track_builtin_event(world, host, event);
         }
         if self.triggers_armed && self.may_trigger(subscribers) {
@@ -554,7 +558,8 @@ fn find_subscribers(
             |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
         let check_indices =
             (0..active_checks.len()).filter(|at| subscribes(&*active_checks[*at].check)).collect();
-        let is_builtin = BUILTIN_EVENT_TYPES.contains(&event_type);
+        let is_builtin =
+            BUILTIN_EVENT_TYPES.contains(&event_type) || event.lease_change().is_some();
         cache.push(EventSubscribers {
             event_name,
             event_type,

@@ -7,6 +7,9 @@ use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
+pub use crate::critical_path::{
+    BusyThread, Lapse, LapseKind, OperationShares, Place, Queue, Share, Shares, TimeBreakdown, Wait,
+};
 pub use crate::death::{Death, DeathCause};
 pub use crate::escape::report_escape;
 pub use crate::fault::properties::{Facility, FaultProperties, Onset};
@@ -26,6 +29,9 @@ pub use crate::scenario::details::{
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;
+pub use crate::series::{
+    DirectoryPeak, OperationClass, Quantity, RunSeries, Series, SeriesRecorder, SeriesUnit,
+};
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 pub use crate::trigger::TriggerSource;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};

@@ -56,6 +56,7 @@ pub mod claims;
 #[cfg(not(without_compat))]
 mod compat;
 mod condition;
+mod critical_path;
 mod death;
 pub mod digest;
 pub mod draw;
@@ -84,6 +85,7 @@ pub mod registry;
 pub mod run;
 pub mod scenario;
 mod scripted;
+mod series;
 #[doc(hidden)]
 pub mod shared;
 mod site;

@@ -3,16 +3,20 @@
 //! The JSON object has every metric, whichever columns the scenario prints. The exit code depends
 //! only on the verdict and the failure class, both defined in `verdict`.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::Time;
 use crate::check::Measure;
+use crate::critical_path::TimeBreakdown;
 use crate::digest::DigestEntry;
 use crate::evidence::CheckEvidence;
 use crate::history::idle::LoadActivity;
 use crate::plan::losses::FinalLoss;
 use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
+use crate::series::SeriesRecorder;
 use crate::site::ReachedSite;
 pub use crate::verdict::{
     Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
@@ -210,6 +214,12 @@ pub struct OutcomeWithEvidence {
     /// What survived the final power loss.
     #[doc(hidden)]
     pub final_loss: FinalLoss,
+    /// How the clients' results and the hosts' resources changed during the run.
+    #[doc(hidden)]
+    pub series: Arc<SeriesRecorder>,
+    /// Where the time went, if the run had an observer.
+    #[doc(hidden)]
+    pub breakdown: Option<TimeBreakdown>,
 }
 
 #[cfg(not(without_compat))]

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use host::backend::BoxFuture;
 
+use crate::critical_path::Tracer;
 use crate::panics::catch_node_panic;
 use crate::ready::{wake_task_from_waker, with_run_queue};
 use crate::shared::RunHandle;
@@ -44,8 +45,11 @@ pub(crate) fn spawn_task(
     name: &'static str,
     future: BoxFuture,
 ) -> u64 {
-    let tracing_waker = world.env.observer.is_enabled().then(|| TracingWaker::new(host));
     let thread = (thread, world.cpus.thread_name(host, thread));
+    let mut tracing_waker = None;
+    world.env.trace(|tracer| {
+        tracing_waker = Some(TracingWaker::new(host, tracer.on_spawn(host, thread.1, name)));
+    });
     world.env.scheduler.spawn(host, thread, name, |task| TaskFuture {
         future,
         waker: Waker::from(Arc::new(TaskWaker { run_handle, task })),
@@ -108,7 +112,7 @@ fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
         assert!(injected_panic.is_none(), "a fault made this task panic");
         match &body.tracing_waker {
             None => body.future.as_mut().poll(&mut Context::from_waker(&body.waker)),
-            Some(tracing_waker) => tracing_waker.poll(&mut body.future, &body.waker),
+            Some(tracing_waker) => tracing_waker.poll((id, now), &mut body.future, &body.waker),
         }
     });
     let panicked = |panic| {
@@ -118,6 +122,7 @@ fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
         Ok(Poll::Pending) => {
             let scheduler = &mut shared.world().env.scheduler;
             scheduler.end_poll();
+            scheduler.trace(Tracer::end_poll);
             scheduler.task_mut(id).restore_future(body);
             return false;
         }
@@ -129,5 +134,7 @@ fn poll_if_admitted(shared: RunHandle, id: u64) -> bool {
     let mut world = shared.world();
     world.env.scheduler.end_poll();
     world.finish_task(id);
+    // Only now, because the task is the cause of those that have been joining it.
+    world.env.trace(Tracer::end_poll);
     true
 }

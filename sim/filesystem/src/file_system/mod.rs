@@ -8,6 +8,7 @@ pub mod flat;
 mod invariants;
 mod names;
 mod reused_numbers;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use rustix::io::Errno;
 pub use damage::{ErrorCursor, SUPERBLOCK};
 pub use data::FILE_BYTES_MAX;
 pub use names::RenameMode;
+pub use usage::UsageChange;
 
 use crate::inode::{Attributes, Dentry, Inode, InodeNumber, ROOT, Timestamp};
 use crate::loss::Loss;
@@ -44,6 +46,8 @@ pub struct FileSystem {
     next_operation: OperationId,
     /// The number of descriptions, mappings and working directories that refer to each inode.
     reference_counts: BTreeMap<InodeNumber, u32>,
+    /// Their sum.
+    reference_count: u64,
     /// The files that were truncated to 0 and have not been closed since.
     truncated: BTreeSet<InodeNumber>,
     /// The files that have never had a name, and may get one.
@@ -55,6 +59,8 @@ pub struct FileSystem {
     faked_syncs: Vec<FakedSync>,
     synced_sizes: BTreeMap<InodeNumber, SyncedSizes>,
     recording: Option<Recording>,
+    /// `None` unless a disk accounts for the space of the files.
+    usage_changes: Option<Vec<UsageChange>>,
 }
 
 impl FileSystem {
@@ -77,6 +83,7 @@ impl FileSystem {
             capacity_bytes,
             next_operation: 1,
             reference_counts: BTreeMap::new(),
+            reference_count: 0,
             truncated: BTreeSet::new(),
             linkable: BTreeSet::new(),
             damage: BTreeMap::new(),
@@ -85,6 +92,7 @@ impl FileSystem {
             faked_syncs: Vec::new(),
             synced_sizes: BTreeMap::new(),
             recording: None,
+            usage_changes: None,
         }
     }
 
@@ -154,12 +162,14 @@ impl FileSystem {
     /// Keeps an inode alive after it has lost its last name.
     pub fn acquire(&mut self, inode: InodeNumber) {
         *self.reference_counts.entry(inode).or_default() += 1;
+        self.reference_count += 1;
     }
 
     /// Undoes [`FileSystem::acquire`].
     pub fn release(&mut self, inode: InodeNumber) {
         let count = self.reference_counts.get_mut(&inode).expect("the inode was acquired");
         *count -= 1;
+        self.reference_count -= 1;
         if *count == 0 {
             self.reference_counts.remove(&inode);
             self.delete_if_unused(inode);
@@ -168,6 +178,7 @@ impl FileSystem {
 
     /// Releases every inode, as the end of the only process does.
     pub fn release_all(&mut self) {
+        self.reference_count = 0;
         for inode in std::mem::take(&mut self.reference_counts).into_keys() {
             self.delete_if_unused(inode);
         }
@@ -179,6 +190,7 @@ impl FileSystem {
             return;
         }
         self.cached.delete(inode);
+        self.log_usage(UsageChange::Resized(inode));
         self.reused_numbers.iter_mut().for_each(|numbers| numbers.on_deleted(inode));
         self.truncated.remove(&inode);
         self.linkable.remove(&inode);
@@ -215,6 +227,7 @@ impl FileSystem {
             persistence.durable.install_entry(dentry, number, inode.clone());
         }
         self.cached.install_entry(dentry, number, inode);
+        self.log_usage(UsageChange::Resized(number));
         number
     }
 
@@ -236,6 +249,7 @@ impl FileSystem {
         self.next_operation += 1;
         self.record(|tree| Step::Operation(operation.clone(), Label::of(&operation, tree)));
         self.cached.apply(&operation);
+        self.log_usage_of(&operation);
         if let Some(persistence) = &mut self.persistence {
             persistence.push(operation);
         }

@@ -9,12 +9,14 @@ use super::{FileKind, Listener, OpenFile, Output};
 use crate::abi::{Errno, Fd, OpenFlags, SysResult};
 use crate::debug::LogSource;
 use crate::machine::Machine;
+use crate::usage::CountedDescriptor;
 use crate::vfs::Device;
 
 #[derive(Clone)]
 struct Descriptor {
     file: Rc<OpenFile>,
     cloexec: bool,
+    _counted: CountedDescriptor,
 }
 
 #[derive(Clone, Default)]
@@ -22,6 +24,8 @@ pub struct FdTable {
     descriptors: RefCell<BTreeMap<Fd, Descriptor>>,
     /// No descriptor below this one is free.
     search_start: Cell<i32>,
+    /// The number of descriptors in all tables of the host.
+    host_count: Rc<Cell<u64>>,
 }
 
 impl FdTable {
@@ -31,7 +35,7 @@ impl FdTable {
             |source| FileKind::Output(Output::new(&machine.host, source, listener.clone()));
         let streams =
             [FileKind::Device(Device::Null), output(LogSource::Stdout), output(LogSource::Stderr)];
-        let table = FdTable::default();
+        let table = FdTable { host_count: machine.usage.descriptors.clone(), ..FdTable::default() };
         for (fd, kind) in (0..).zip(streams) {
             table.replace(Fd(fd), OpenFile::new(kind, OpenFlags::O_RDWR), false);
         }
@@ -45,7 +49,11 @@ impl FdTable {
             .extract_if(.., |_, descriptor| descriptor.cloexec)
             .map(|(_, descriptor)| descriptor.file)
             .collect();
-        (FdTable { descriptors: RefCell::new(kept), search_start: Cell::new(0) }, closed)
+        let host_count = self.host_count.clone();
+        (
+            FdTable { descriptors: RefCell::new(kept), search_start: Cell::new(0), host_count },
+            closed,
+        )
     }
 
     pub fn get(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {
@@ -70,7 +78,9 @@ impl FdTable {
 
     /// Makes `fd` refer to `file`, and returns what it referred to before.
     pub fn replace(&self, fd: Fd, file: Rc<OpenFile>, cloexec: bool) -> Option<Rc<OpenFile>> {
-        self.descriptors.borrow_mut().insert(fd, Descriptor { file, cloexec }).map(|old| old.file)
+        let descriptor =
+            Descriptor { file, cloexec, _counted: CountedDescriptor::new(&self.host_count) };
+        self.descriptors.borrow_mut().insert(fd, descriptor).map(|old| old.file)
     }
 
     pub fn remove(&self, fd: Fd) -> SysResult<Rc<OpenFile>> {

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use bytes::{Buf, BufMut, Bytes};
+use host::internal::causes::{self, Cause};
 use host::internal::nagle::Coalescing;
 use host::tcp::TcpSetting;
 
@@ -23,6 +24,7 @@ use crate::sched::WaitQueue;
 struct Segment {
     data: Bytes,
     files: Vec<Rc<OpenFile>>,
+    cause: Cause,
 }
 
 /// How data reaches the other end.
@@ -199,6 +201,7 @@ impl Stream {
             }
             if !peek {
                 segment.files.clear();
+                causes::consume(segment.cause);
                 segment.data.advance(len + incoming.truncated_bytes);
                 finished_segments += usize::from(segment.data.is_empty());
             }
@@ -375,7 +378,7 @@ impl Stream {
 
     pub fn on_data(&self, data: Bytes, files: Vec<Rc<OpenFile>>) {
         self.unread_bytes.update(|unread| unread + data.len());
-        self.received.borrow_mut().push_back(Segment { data, files });
+        self.received.borrow_mut().push_back(Segment { data, files, cause: causes::current() });
         self.waiters.notify();
     }
 

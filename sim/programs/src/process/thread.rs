@@ -5,6 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use host::Mono;
+use host::internal::causes::{self, Strand};
+use syscalls::Sysno;
 
 use super::Process;
 use crate::abi::structs::robust_list_head;
@@ -68,6 +70,8 @@ pub struct Thread {
     pub is_held_in_code: Cell<bool>,
     /// The function that last woke or started the thread. See `debug::caller`.
     pub woken_by: RefCell<Option<String>>,
+    /// Its identity in critical paths.
+    pub strand: Strand,
 }
 
 impl Thread {
@@ -102,6 +106,7 @@ impl Thread {
             steps_before_hold: Cell::new(None),
             is_held_in_code: Cell::new(false),
             woken_by: RefCell::default(),
+            strand: causes::new_strand(),
         });
         process.threads.borrow_mut().insert(tid, thread.clone());
         machine.scheduler.add(thread.clone());
@@ -113,6 +118,12 @@ impl Thread {
         self.process.threads.borrow_mut().remove(&self.tid);
         machine.watchdog.spinning.borrow_mut().remove(&self.tid);
         machine.scheduler.remove(self.tid);
+    }
+
+    /// Whether it is blocked on a futex or a file lock.
+    pub fn waits_for_lock(&self) -> bool {
+        let lock_calls = [Sysno::futex, Sysno::flock, Sysno::fcntl].map(|it| it as u64);
+        self.syscall_in_progress.get().is_some_and(|call| lock_calls.contains(&call.number))
     }
 
     /// Whether this is the thread-group leader on the real machine.

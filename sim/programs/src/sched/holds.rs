@@ -8,6 +8,7 @@
 use std::io;
 use std::time::Duration;
 
+use host::internal::causes::{self, TimerUse};
 use host::program::ProgramThread;
 use iced_x86::Mnemonic::{Iretq, Popf, Popfq, Pushf, Pushfq, Syscall};
 
@@ -72,6 +73,7 @@ fn ask(ctx: &Context, call_site: Option<u64>) -> Option<Duration> {
 /// Waits until no fault holds the thread.
 pub async fn wait(ctx: &Context) {
     while let Some(duration) = ask(ctx, None) {
+        causes::use_timers_for(TimerUse::HeldByFault);
         ctx.machine.clocks.host.sleep(duration).await;
     }
 }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use host::Rng;
+use host::internal::causes::{self, Resumption};
 
 use super::tasks::{FutureId, LocalFuture, Tasks};
 use crate::abi::Pid;
@@ -48,7 +49,7 @@ impl Scheduler {
 
     /// Adds a thread, which is not runnable yet.
     pub fn add(&self, thread: Rc<Thread>) {
-        let waker = self.tasks.wakeups.waker(FutureId::Thread(thread.tid));
+        let waker = self.tasks.wakeups.waker(FutureId::Thread(thread.tid), thread.strand);
         self.threads.borrow_mut().insert(thread.tid, Entry { thread, blocked_on: None, waker });
     }
 
@@ -123,7 +124,11 @@ impl Scheduler {
         let take = |entry: &mut Entry| Some((entry.blocked_on.take()?, entry.thread.clone()));
         let blocked = self.threads.borrow_mut().get_mut(&tid).filter(can_run).and_then(take);
         if let Some((future, thread)) = blocked {
-            self.block(&thread, future);
+            let resumption =
+                if thread.waits_for_lock() { Resumption::WokenFromLock } else { Resumption::Woken };
+            causes::run_as(thread.strand, Some(&thread.name), resumption, || {
+                self.block(&thread, future)
+            });
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use host::Mutex;
+use host::internal::causes::{self, Resumption, Strand};
 
 use crate::abi::Pid;
 
@@ -34,8 +35,8 @@ struct WakeupList {
 }
 
 impl Wakeups {
-    pub fn waker(self: &Arc<Self>, id: FutureId) -> Waker {
-        Arc::new(FutureWaker { id, wakeups: self.clone() }).into()
+    pub fn waker(self: &Arc<Self>, id: FutureId, strand: Strand) -> Waker {
+        Arc::new(FutureWaker { id, strand, wakeups: self.clone() }).into()
     }
 
     pub fn take(&self) -> Vec<FutureId> {
@@ -50,11 +51,13 @@ impl Wakeups {
 
 struct FutureWaker {
     id: FutureId,
+    strand: Strand,
     wakeups: Arc<Wakeups>,
 }
 
 impl Wake for FutureWaker {
     fn wake(self: Arc<Self>) {
+        causes::wake(self.strand);
         let mut list = self.wakeups.0.lock();
         list.woken.push(self.id);
         let idle_task = list.idle_task.take();
@@ -69,6 +72,7 @@ struct Task {
     /// `None` while it is being polled.
     future: Option<LocalFuture<()>>,
     waker: Waker,
+    strand: Strand,
 }
 
 /// The background tasks of one boot.
@@ -93,17 +97,19 @@ impl Tasks {
 
     fn insert(&self, future: LocalFuture<()>) -> u64 {
         let id = self.next_id.replace(self.next_id.get() + 1);
-        let waker = self.wakeups.waker(FutureId::Task(id));
+        let strand = causes::new_strand();
+        let waker = self.wakeups.waker(FutureId::Task(id), strand);
         waker.wake_by_ref();
-        self.tasks.borrow_mut().insert(id, Task { future: Some(future), waker });
+        self.tasks.borrow_mut().insert(id, Task { future: Some(future), waker, strand });
         id
     }
 
     pub(super) fn poll(&self, id: u64) {
-        let take = |task: &mut Task| Some((task.future.take()?, task.waker.clone()));
+        let take = |task: &mut Task| Some((task.future.take()?, task.waker.clone(), task.strand));
         let taken = self.tasks.borrow_mut().get_mut(&id).and_then(take);
-        let Some((mut future, waker)) = taken else { return };
-        if future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
+        let Some((mut future, waker, strand)) = taken else { return };
+        let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
+        if causes::run_as(strand, None, Resumption::Woken, poll).is_ready() {
             return self.cancel(id);
         }
         if let Some(task) = self.tasks.borrow_mut().get_mut(&id) {

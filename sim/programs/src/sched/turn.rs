@@ -4,6 +4,8 @@
 use std::io;
 use std::time::Duration;
 
+use host::internal::causes::{self, TimerUse};
+
 use super::holds;
 use super::watchdog::{Decision, TurnWatch, Watchdog};
 use crate::abi::{SigInfo, Signal, WaitStatus};
@@ -229,6 +231,7 @@ fn hide_trap(ctx: &Context, signal: Signal) -> io::Result<()> {
 /// Blocks a thread that is not in a syscall until `wait` completes.
 fn deschedule(ctx: &Context, wait: impl AsyncFnOnce(&Context) + 'static) {
     let waiting = ctx.clone();
+    causes::use_timers_for(TimerUse::Spinning);
     let resume = async move {
         wait(&waiting).await;
         Resume::Continue(Signal::NONE)

@@ -33,6 +33,7 @@ use std::time::Duration;
 
 pub use events::syscall_name as name;
 use host::NoteKind;
+use host::internal::causes::{self, TimerUse};
 use syscalls::Sysno;
 
 use crate::ProgramEvent;
@@ -59,6 +60,9 @@ pub fn dispatch(ctx: &Context) {
     let caller = ctx.clone();
     let syscall = async move {
         holds::before_syscall(&caller, number).await;
+        if causes::is_traced() {
+            causes::use_timers_for(TimerUse::Syscall(name(number)));
+        }
         let result = observe(&caller, number, args, execute(&caller, number, args)).await;
         caller.thread.syscall_in_progress.set(None);
         if result == Err(Errno::EMFILE) {

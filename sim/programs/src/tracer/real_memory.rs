@@ -69,6 +69,13 @@ fn resident_bytes(process: HostPid) -> Option<u64> {
     Some(statm.split(' ').nth(1)?.parse::<u64>().ok()? * PAGE_BYTES)
 }
 
+/// The resident pages that are neither from a file nor shared memory. Source: proc_pid_statm(5).
+pub fn anonymous_bytes(process: HostPid) -> Option<u64> {
+    let statm = std::fs::read_to_string(format!("/proc/{process}/statm")).ok()?;
+    let pages = |field| statm.split(' ').nth(field)?.parse::<u64>().ok();
+    Some(pages(1)?.saturating_sub(pages(2)?) * PAGE_BYTES)
+}
+
 /// The process's share of the pages that the real kernel cannot drop. Source: proc_pid_smaps(5).
 fn own_bytes(process: HostPid) -> Option<u64> {
     let Ok(rollup) = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")) else {

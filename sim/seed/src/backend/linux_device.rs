@@ -32,7 +32,11 @@ impl Device for SimBackend {
     }
 
     fn format(&self, tree: Tree, model: CrashModel) -> SharedFileSystem {
-        self.with_world(|w| w.storage.disk_mut(self.host_index).format(&w.env, tree, model));
+        self.with_world(|w| {
+            let disk = w.storage.disk_mut(self.host_index);
+            disk.format(&w.env, tree, model);
+            disk.report_usage(&mut w.env);
+        });
         self.mount().expect("only a running host formats its disk")
     }
 

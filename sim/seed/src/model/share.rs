@@ -254,6 +254,11 @@ impl<K: Ord + Copy> RoundRobin<K> {
         self.queues.get(&key).map_or(0, |queue| queue.jobs.len())
     }
 
+    /// The number of keys that have work and wait for a server.
+    pub(crate) fn waiting_count(&self) -> u64 {
+        self.run_queue.len() as u64
+    }
+
     /// The number of servers that have a job.
     pub fn busy_server_count(&self) -> u32 {
         self.servers.iter().flatten().count() as u32

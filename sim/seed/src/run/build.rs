@@ -1,6 +1,7 @@
 //! Builds the initial world of a run. Not modelled: hosts whose hardware differs.
 
 use super::options::Options;
+use crate::critical_path::start_tracing;
 use crate::draw::RandomStreams;
 use crate::engine::EngineConfig;
 use crate::history::Trace;
@@ -50,6 +51,8 @@ pub(super) fn build_world(
     if let Some(observer) = &setup.observers.observer {
         let names: Vec<&str> = env.hosts.names().collect();
         env.observer = OptionalObserver::new(observer.clone(), &names, nodes);
+        start_tracing(&names, nodes);
+        env.scheduler.is_traced = true;
     }
     World {
         names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),

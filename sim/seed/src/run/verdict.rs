@@ -2,10 +2,13 @@
 //! if its checks and workloads have evidence that something was tested. If not, it is `vacuous` or
 //! `unknown`, and [`Outcome::undecided`] has the reasons.
 
+use std::sync::Arc;
+
 use super::fault_effects;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
+use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
 use crate::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
 use crate::history::{ControlResults, History};
@@ -15,7 +18,7 @@ use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Selector};
 use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
-use crate::world::World;
+use crate::world::{MadsimApi, World};
 
 /// The state at the end of a run.
 pub(super) struct FinishedRun {
@@ -41,6 +44,9 @@ pub(super) fn build_outcome(
     let PhaseTimes { load_began, load_ended, healed, .. } = world.run_status.phase_times();
     let load_ns = load_began
         .map_or(0, |started_at| load_ended.unwrap_or(virtual_ns).saturating_sub(started_at));
+    let load_began_at = load_began.unwrap_or(virtual_ns);
+    world.env.series.finish(load_began_at..load_began_at + load_ns, virtual_ns);
+    let breakdown = stop_tracing(virtual_ns);
     let mut undecided = history.conclude_with_controls(&world, run_control);
     let mut evidence = collect_evidence(scenario, &plan, &faults, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
@@ -133,6 +139,8 @@ pub(super) fn build_outcome(
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
         has_failed_setup: history.readiness.has_failed,
         final_loss: FinalLoss(report.final_loss),
+        series: Arc::new(std::mem::take(&mut world.env.series)),
+        breakdown,
     })
 }
 
@@ -228,14 +236,16 @@ fn collect_metrics(world: &World, history: &History) -> Vec<Measure> {
         metrics.push(Measure { name: excused.name, value: excused.count, unit: MetricUnit::Count });
     }
     let totals = world.env.stats.totals();
-    for (name, value, unit) in [
-        ("frames", totals.packets_delivered, MetricUnit::Count),
-        ("frame_bytes", totals.packet_bytes, MetricUnit::Bytes),
-        ("device_syncs", totals.fsyncs, MetricUnit::Count),
-        ("nodes_excused", totals.excused_node_failures, MetricUnit::Count),
-        ("nodes_refused", totals.refusals_to_serve, MetricUnit::Count),
+    // The models do not see what goes through madsim's own network and files.
+    let [sees_network, sees_files] = [MadsimApi::Net, MadsimApi::Fs].map(|api| !world.uses(api));
+    for (name, value, unit, is_known) in [
+        ("frames", totals.packets_delivered, MetricUnit::Count, sees_network),
+        ("frame_bytes", totals.packet_bytes, MetricUnit::Bytes, sees_network),
+        ("device_syncs", totals.fsyncs, MetricUnit::Count, sees_files),
+        ("nodes_excused", totals.excused_node_failures, MetricUnit::Count, true),
+        ("nodes_refused", totals.refusals_to_serve, MetricUnit::Count, true),
     ] {
-        metrics.push(Measure { name, value, unit });
+        metrics.extend(is_known.then_some(Measure { name, value, unit }));
     }
     metrics
 }
@@ -272,7 +282,10 @@ fn evaluate_symptoms(
                     None => {
                         let unknown =
                             unknown_name_error("metric", name, metrics.iter().map(|m| m.name));
-                        return Err(format!("shows.symptoms: `{text}`: {unknown}"));
+                        return Err(format!(
+                            "shows.symptoms: `{text}`: {unknown}. A run has only the metrics that \
+                             apply to its node and its workloads"
+                        ));
                     }
                 }
             }

@@ -177,7 +177,9 @@ impl Clock {
         let until = self.mono_to_awake(now, until);
         let ticket = env.scheduler.open_request(self.host, WaitReason::Sleep(until));
         self.count_rate_fault_effect(env);
-        let at = self.sample_timer_delivery(env, self.timer_expiry(now, until).max(now));
+        let expiry = self.timer_expiry(now, until).max(now);
+        env.trace(|tracer| tracer.on_sleep(ticket, expiry));
+        let at = self.sample_timer_delivery(env, expiry);
         env.scheduler.schedule(at, ScheduledEvent::Timer(ticket));
         ticket
     }

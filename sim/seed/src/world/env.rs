@@ -18,6 +18,7 @@ use super::stats::RunStats;
 use super::status::RunStopState;
 use crate::Time;
 use crate::cancellation::CancelFlag;
+use crate::critical_path::Tracer;
 use crate::digest::Digest;
 use crate::draw::RandomStreams;
 use crate::event::KernelEvent;
@@ -25,6 +26,7 @@ use crate::evidence::RunNote;
 use crate::isolation::Isolator;
 use crate::observe::{Actor, ObservedActivity};
 use crate::profile::Profile;
+use crate::series::SeriesRecorder;
 
 /// The most notes of one kind that a run keeps.
 const NOTES_PER_KIND_MAX: usize = 100;
@@ -39,6 +41,7 @@ pub(crate) struct Env {
     pub faults: Faults,
     pub sites: SiteLog,
     pub stats: RunStats,
+    pub series: SeriesRecorder,
     pub termination: RunStopState,
     pub cancel_flag: CancelFlag,
     pub digest: Digest,
@@ -68,6 +71,7 @@ impl Env {
     ) -> Env {
         let hosts = Hosts::new(nodes, clients);
         let scheduler = Scheduler::new(hosts.len());
+        let series = SeriesRecorder::new(hosts.names().take(nodes));
         // The default profile is parsed from text, which would be a tenth of a short run.
         Env {
             profile,
@@ -77,6 +81,7 @@ impl Env {
             faults,
             sites: SiteLog::default(),
             stats: RunStats::default(),
+            series,
             termination: RunStopState::default(),
             digest: Digest::batched(),
             event_outbox: KernelEventOutbox::default(),
@@ -130,6 +135,12 @@ impl Env {
     #[inline]
     pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> ObservedActivity<'a>) {
         self.observer.notify(self.now(), make_event);
+    }
+
+    /// Reports to the tracer of critical paths, if the run is observed.
+    #[inline]
+    pub fn trace(&self, report: impl FnOnce(&mut Tracer)) {
+        self.scheduler.trace(report);
     }
 
     /// The thread that is running on `host`, if any, and what woke it.

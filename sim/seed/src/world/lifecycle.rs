@@ -272,6 +272,7 @@ impl World {
         self.cpus.end_process(env, host);
         self.memory.end_process(env, &mut self.cpus, host);
         self.storage.end_process(env, host);
+        env.series.on_process_ended(env.scheduler.now(), host);
         tasks
     }
 }

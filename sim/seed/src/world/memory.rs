@@ -32,6 +32,7 @@ struct GcPause {
 struct HostMemory {
     heap: Heap,
     gc_pause: Option<GcPause>,
+    is_declared: bool,
 }
 
 /// The memory of all hosts.
@@ -47,7 +48,7 @@ impl Memory {
         let host = |host| {
             let params =
                 if env.hosts.is_node(host) { hardware.memory() } else { MemoryParams::UNLIMITED };
-            HostMemory { heap: Heap::new(params), gc_pause: None }
+            HostMemory { heap: Heap::new(params), gc_pause: None, is_declared: false }
         };
         Memory {
             by_host: (0..env.hosts.len()).map(host).collect(),
@@ -57,6 +58,10 @@ impl Memory {
 
     pub fn heap(&self, host: usize) -> &Heap {
         &self.by_host[host].heap
+    }
+
+    pub fn is_declared(&self, host: usize) -> bool {
+        self.by_host[host].is_declared
     }
 
     /// Returns the same bytes, backed by another host's buffer if possible. This reduces the
@@ -73,17 +78,21 @@ impl Memory {
         host: usize,
         op: MemoryOp,
     ) -> Result<u64, AllocError> {
+        self.by_host[host].is_declared = true;
         let heap = &mut self.by_host[host].heap;
+        let peak_before = heap.peak();
         let result = match op {
             MemoryOp::Claim { what, bytes } => heap.claim(what, bytes),
             MemoryOp::Resize { claim, bytes } => heap.resize_claim(claim, bytes).map(|()| 0),
             MemoryOp::Allocate { bytes, .. } => heap.allocate_garbage(bytes).map(|()| 0),
             MemoryOp::Release { claim } => {
                 heap.release(claim);
-                return Ok(0);
+                Ok(0)
             }
             MemoryOp::Used => return Ok(heap.held()),
         };
+        let new_peak = Some(heap.peak()).filter(|peak| *peak > peak_before);
+        env.series.on_heap(env.scheduler.now(), host, heap.held(), new_peak.unwrap_or(0));
         if let Some(collection) = heap.take_collection() {
             self.begin_gc_pause(env, cpus, host, collection);
         }
@@ -92,8 +101,10 @@ impl Memory {
 
     /// Submits a full collection that the node has requested.
     pub fn submit_full_gc(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
+        self.by_host[host].is_declared = true;
         let heap = &mut self.by_host[host].heap;
         heap.collect();
+        env.series.on_heap(env.scheduler.now(), host, heap.held(), 0);
         let Some(collection) = heap.take_collection() else {
             return env.scheduler.open_completed_request(host, Ok(OpOutput::Unit));
         };

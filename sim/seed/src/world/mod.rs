@@ -98,11 +98,11 @@ pub struct World {
 impl World {
     /// Creates the world at time 0, when true wall time is `wall_base_ns`. Client hosts are up, and
     /// nodes have not booted yet.
-    pub(crate) fn new(env: Env, wall_base_ns: u64) -> World {
+    pub(crate) fn new(mut env: Env, wall_base_ns: u64) -> World {
         World {
             network: Network::new(&env),
-            storage: Storage::new(&env),
-            cpus: Cpus::new(&env),
+            storage: Storage::new(&mut env),
+            cpus: Cpus::new(&mut env),
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
             names: HostNames::default(),

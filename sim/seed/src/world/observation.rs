@@ -14,8 +14,10 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use host::IoClass;
 use host::backend::{BoxFuture, Op, OpOutput, Ticket};
+use host::internal::causes::{self, Strand};
 
 use crate::Time;
+use crate::critical_path::{MessageId, with_tracer};
 use crate::observe::{Actor, BusyReason, DeliveryStep, ObservedActivity, Observer, TaskCause};
 
 const LOST_UNREAD: DeliveryStep = DeliveryStep::Lost("it arrived and was never read");
@@ -45,6 +47,7 @@ fn lock_ignoring_poison<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Wraps a task's waker to record the cause of each wake-up.
 pub(crate) struct TracingWaker {
     host: usize,
+    strand: Strand,
     /// The cause of the next poll.
     wake_cause: Mutex<TaskCause>,
     /// Whether a timer has woken the task since its last poll. If so, the timer remains the cause:
@@ -55,10 +58,11 @@ pub(crate) struct TracingWaker {
 
 impl TracingWaker {
     /// Creates the waker for a task that is being spawned.
-    pub(crate) fn new(host: usize) -> Arc<TracingWaker> {
+    pub(crate) fn new(host: usize, strand: Strand) -> Arc<TracingWaker> {
         let wake_cause = Mutex::new(current_wake_cause(host).unwrap_or_default());
         Arc::new(TracingWaker {
             host,
+            strand,
             wake_cause,
             woken_by_timer: AtomicBool::new(false),
             waker: Mutex::new(Waker::noop().clone()),
@@ -67,7 +71,16 @@ impl TracingWaker {
 
     /// Polls the task once.
     #[cold]
-    pub(crate) fn poll(self: &Arc<TracingWaker>, task: &mut BoxFuture, waker: &Waker) -> Poll<()> {
+    pub(crate) fn poll(
+        self: &Arc<TracingWaker>,
+        (id, now): (u64, Time),
+        task: &mut BoxFuture,
+        waker: &Waker,
+    ) -> Poll<()> {
+        with_tracer(|tracer| {
+            tracer.at(now).trim();
+            tracer.begin_poll(id);
+        });
         lock_ignoring_poison(&self.waker).clone_from(waker);
         self.woken_by_timer.store(false, Ordering::Relaxed);
         CURRENT_POLL.set(Some((self.host, *lock_ignoring_poison(&self.wake_cause))));
@@ -89,6 +102,7 @@ impl Drop for TracedPollGuard<'_> {
 
 impl Wake for TracingWaker {
     fn wake(self: Arc<TracingWaker>) {
+        causes::wake(self.strand);
         if let Some(cause) = current_wake_cause(self.host)
             && !self.woken_by_timer.fetch_or(cause == TaskCause::Timer, Ordering::Relaxed)
         {
@@ -208,6 +222,7 @@ impl OptionalObserver {
             observed.unread_message_ids.insert(end, unread);
         }
         for message_id in lost {
+            with_tracer(|tracer| tracer.on_lost(MessageId::Data(message_id)));
             observed.notify(now, &ObservedActivity::Frame { frame: message_id, step: LOST_UNREAD });
         }
     }
@@ -244,6 +259,7 @@ impl OptionalObserver {
     ) {
         let host = by.host;
         let Some(observed) = &mut self.0 else { return };
+        with_tracer(|tracer| tracer.at(now).on_result(ticket));
         let Some((kind, before)) = observed.pending_requests.remove(&(host, ticket)) else {
             return;
         };
@@ -255,6 +271,7 @@ impl OptionalObserver {
                 else {
                     return;
                 };
+                with_tracer(|tracer| tracer.on_read(MessageId::Data(message_id)));
                 let step = DeliveryStep::Read(by.thread.unwrap_or("main"));
                 observed.notify(now, &ObservedActivity::Frame { frame: message_id, step });
                 TaskCause::Frame(message_id)
@@ -282,6 +299,7 @@ impl OptionalObserver {
         inbox_len: impl FnOnce(usize) -> usize,
     ) {
         let Some(observed) = &mut self.0 else { return };
+        with_tracer(|tracer| tracer.on_abandoned(ticket));
         match observed.pending_requests.remove(&(host, ticket)) {
             Some((RequestKind::Recv(end), _)) => {
                 // A message that was already handed to the request is lost with it.
@@ -291,6 +309,7 @@ impl OptionalObserver {
                     .get_mut(&end)
                     .filter(|unread| unread.len() > waiting);
                 if let Some(message_id) = unread.and_then(VecDeque::pop_front) {
+                    with_tracer(|tracer| tracer.on_lost(MessageId::Data(message_id)));
                     observed.notify(
                         now,
                         &ObservedActivity::Frame { frame: message_id, step: LOST_UNREAD },
@@ -307,6 +326,7 @@ impl OptionalObserver {
     pub(super) fn on_process_ended(&mut self, host: usize) {
         if let Some(observed) = &mut self.0 {
             observed.pending_requests.retain(|key, _| key.0 != host);
+            with_tracer(|tracer| tracer.on_process_ended(host));
         }
     }
 }

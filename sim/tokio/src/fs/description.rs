@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use filesystem::{ErrorCursor, FileType, Inode, InodeNumber, SyncScope};
 use host::Mutex;
+use host::internal::Usage;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 
@@ -59,6 +60,7 @@ impl Description {
             _ => {}
         }
         disk.files().acquire(inode);
+        machine.backend().report_usage(Usage::Files);
         let reported_errors = Mutex::new(disk.files().error_cursor(inode));
         let is_directory = file_type == FileType::Directory;
         let offset = Mutex::new(0);
@@ -161,6 +163,7 @@ impl Drop for Description {
             files.release(self.inode);
             Ok(())
         });
+        self.machine.backend().report_usage(Usage::Files);
     }
 }
 

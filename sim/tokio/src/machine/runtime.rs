@@ -16,6 +16,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use host::backend::OpFuture;
+use host::internal::causes::{self, TimerUse};
 use host::{Alarm, Mono, Mutex, NoteKind};
 use send_wrapper::SendWrapper;
 use tokio::runtime::event_loop::{LocalEventLoop, Unparker};
@@ -178,8 +179,10 @@ impl HostRuntime {
         // Finding the next timer costs more than a turn. An active process probably has another turn
         // before the next tick, and no timer can fire earlier.
         if poll_count > 0 && elapsed < Duration::from_nanos(TICK_NS / 4) {
+            causes::use_timers_for(TimerUse::Idle);
             return Some(Duration::from_nanos(TICK_NS - (now.0 - self.started_at.0) % TICK_NS));
         }
+        causes::use_timers_for(TimerUse::Own);
         self.time_to_next_timer()
     }
 

@@ -9,9 +9,9 @@ use host::unit::nanos;
 
 use crate::Time;
 use crate::model::share::RoundRobin;
-use crate::profile::{DeviceSharing, Hardware};
+use crate::profile::DeviceSharing;
+use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
-use crate::world::scheduler::Scheduler;
 
 /// The number of low bits of a key that hold the thread id. The higher bits hold the host.
 const THREAD_ID_BITS: u32 = 16;
@@ -27,6 +27,13 @@ struct MachineCores {
     next_event_at: Option<Time>,
 }
 
+impl MachineCores {
+    fn report_load(&self, env: &mut Env, index: usize) {
+        let busy = self.run_queue.busy_server_count().into();
+        env.series.on_core_load(env.scheduler.now(), index, busy, self.run_queue.waiting_count());
+    }
+}
+
 /// The cores of all hosts.
 #[derive(Default)]
 pub(super) struct Cores {
@@ -35,11 +42,16 @@ pub(super) struct Cores {
 }
 
 impl Cores {
-    pub fn new(hardware: &Hardware, hosts: usize) -> Cores {
+    pub fn new(env: &mut Env) -> Cores {
+        let hardware = &env.profile.hardware;
+        let hosts = env.hosts.len();
         let is_shared_by_hosts = hardware.processors == DeviceSharing::Shared;
-        let machine = |_| MachineCores {
-            run_queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
-            next_event_at: None,
+        let machine = |host| {
+            env.series.add_machine((!is_shared_by_hosts).then_some(host), hardware.cores);
+            MachineCores {
+                run_queue: RoundRobin::new(hardware.cores as u32, nanos(hardware.quantum)),
+                next_event_at: None,
+            }
         };
         Cores {
             machines: (0..if is_shared_by_hosts { 1 } else { hosts }).map(machine).collect(),
@@ -59,57 +71,47 @@ impl Cores {
 
     /// Completes the work that the host's cores have finished by now, and schedules their next
     /// event.
-    pub fn advance(&mut self, scheduler: &mut Scheduler, host: usize) {
-        let now = scheduler.now();
+    pub fn advance(&mut self, env: &mut Env, host: usize) {
+        let now = env.now();
         let index = self.machine_of(host);
         let machine = &mut self.machines[index];
         let mut done = Vec::new();
         machine.run_queue.advance(now, &mut done);
+        machine.report_load(env, index);
         for ticket in done {
-            scheduler.complete_request(ticket, Ok(OpOutput::Unit));
+            env.scheduler.complete_request(ticket, Ok(OpOutput::Unit));
         }
         if let Some(at) = machine.run_queue.next_event_time()
             && machine.next_event_at.is_none_or(|armed| at < armed || armed <= now)
         {
             machine.next_event_at = Some(at);
-            scheduler.schedule(at, ScheduledEvent::CoresDue(index));
+            env.scheduler.schedule(at, ScheduledEvent::CoresDue(index));
         }
     }
 
     /// Like [`Cores::advance`], for use after a change that makes the scheduled event obsolete.
-    pub fn rearm(&mut self, scheduler: &mut Scheduler, host: usize) {
+    pub fn rearm(&mut self, env: &mut Env, host: usize) {
         let machine = self.machine_of(host);
         self.machines[machine].next_event_at = None;
-        self.advance(scheduler, host);
+        self.advance(env, host);
     }
 
     /// Queues `demand_ns` of work for a thread. The request completes when the work is done.
     pub fn submit_work(
         &mut self,
-        scheduler: &mut Scheduler,
+        env: &mut Env,
         host: usize,
         thread: u32,
         ticket: Ticket,
         demand_ns: u64,
     ) {
-        self.run_queue(host).submit(
-            scheduler.now(),
-            run_queue_key(host, thread),
-            ticket,
-            demand_ns,
-        );
-        self.advance(scheduler, host);
+        self.run_queue(host).submit(env.now(), run_queue_key(host, thread), ticket, demand_ns);
+        self.advance(env, host);
     }
 
-    pub fn cancel_work(
-        &mut self,
-        scheduler: &mut Scheduler,
-        host: usize,
-        thread: u32,
-        ticket: Ticket,
-    ) {
-        self.run_queue(host).drop_job(scheduler.now(), run_queue_key(host, thread), ticket);
-        self.advance(scheduler, host);
+    pub fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
+        self.run_queue(host).drop_job(env.now(), run_queue_key(host, thread), ticket);
+        self.advance(env, host);
     }
 
     /// Drops all work of a thread.
@@ -124,40 +126,42 @@ impl Cores {
     }
 
     /// Drops all work of a host.
-    pub fn cancel_host_work(&mut self, scheduler: &mut Scheduler, host: usize) {
-        self.run_queue(host).drop_keys(scheduler.now(), |key| key >> THREAD_ID_BITS == host as u32);
+    pub fn cancel_host_work(&mut self, env: &mut Env, host: usize) {
+        self.run_queue(host).drop_keys(env.now(), |key| key >> THREAD_ID_BITS == host as u32);
         if self.is_shared_by_hosts {
-            self.advance(scheduler, host);
+            self.advance(env, host);
+        } else {
+            self.machines[host].report_load(env, host);
         }
     }
 
     /// Suspends the work of a host that has `threads` threads, without losing its progress.
-    pub fn freeze(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
-        let now = scheduler.now();
+    pub fn freeze(&mut self, env: &mut Env, host: usize, threads: u32) {
+        let now = env.now();
         if !self.is_shared_by_hosts {
             return self.run_queue(host).freeze(now);
         }
         for thread in 0..threads {
             self.run_queue(host).freeze_key(now, run_queue_key(host, thread));
         }
-        self.advance(scheduler, host);
+        self.advance(env, host);
     }
 
     /// Undoes one [`Cores::freeze`].
-    pub fn thaw(&mut self, scheduler: &mut Scheduler, host: usize, threads: u32) {
-        let now = scheduler.now();
+    pub fn thaw(&mut self, env: &mut Env, host: usize, threads: u32) {
+        let now = env.now();
         if !self.is_shared_by_hosts {
             return self.run_queue(host).thaw(now);
         }
         for thread in 0..threads {
             self.run_queue(host).thaw_key(now, run_queue_key(host, thread));
         }
-        self.advance(scheduler, host);
+        self.advance(env, host);
     }
 
-    pub fn set_speed_ppm(&mut self, scheduler: &mut Scheduler, host: usize, ppm: u32) {
-        self.run_queue(host).set_speed(scheduler.now(), ppm);
-        self.rearm(scheduler, host);
+    pub fn set_speed_ppm(&mut self, env: &mut Env, host: usize, ppm: u32) {
+        self.run_queue(host).set_speed(env.now(), ppm);
+        self.rearm(env, host);
     }
 
     #[cfg(test)]

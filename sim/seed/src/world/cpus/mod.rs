@@ -25,6 +25,7 @@ use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
+use crate::critical_path::{TaskDelay, Wait};
 use crate::draw::hash_pair;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::unsupported;
@@ -61,9 +62,9 @@ pub(crate) struct Cpus {
 }
 
 impl Cpus {
-    pub(super) fn new(env: &Env) -> Cpus {
+    pub(super) fn new(env: &mut Env) -> Cpus {
         let threads_by_host = (0..env.hosts.len()).map(|_| HostThreads::default()).collect();
-        Cpus { threads_by_host, cores: Cores::new(&env.profile.hardware, env.hosts.len()) }
+        Cpus { threads_by_host, cores: Cores::new(env) }
     }
 
     /// Returns the id of the host's thread with this name, creating the thread if needed.
@@ -103,6 +104,9 @@ impl Cpus {
             &mut self.threads_by_host[host];
         let thread = &mut threads[id as usize];
         if env.hosts[host].is_paused_or_in_gc() || thread.is_held_by_other(task) {
+            if thread.is_held_by_other(task) {
+                env.trace(|tracer| tracer.on_task_delayed(task, TaskDelay::ThreadHeld));
+            }
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.count_effect(env.hosts[host].pausing_plan_entry());
             }
@@ -111,6 +115,7 @@ impl Cpus {
         if !stalled_name_hashes.is_empty()
             && let Some(plan_entry) = stalled_name_hashes.latest_plan_entry_with(thread.name_hash())
         {
+            env.trace(|tracer| tracer.on_task_delayed(task, TaskDelay::Fault));
             if thread.enqueue(&mut env.scheduler, task) {
                 env.faults.add_effects(plan_entry, 1);
             }
@@ -124,6 +129,7 @@ impl Cpus {
             && let Some(at) = stolen_until(env, cpu_steal_faults, host, thread)
         {
             env.faults.count_effect(cpu_steal_faults.latest_plan_entry());
+            env.trace(|tracer| tracer.on_task_delayed(task, TaskDelay::Fault));
             if thread.enqueue(&mut env.scheduler, task) {
                 env.scheduler.schedule(at, runnable(env));
             }
@@ -159,7 +165,8 @@ impl Cpus {
         env.stats.record_cpu_work_kind(work.kind);
         self.acquire_thread(env, host, thread);
         let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
-        self.cores.submit_work(&mut env.scheduler, host, thread, ticket, demand_ns);
+        env.trace(|tracer| tracer.add_service(ticket, Wait::Computing, work.kind, demand_ns));
+        self.cores.submit_work(env, host, thread, ticket, demand_ns);
         Some(ticket)
     }
 
@@ -181,11 +188,12 @@ impl Cpus {
             thread.name()
         );
         thread.hold_for_task(current);
+        env.trace(|tracer| tracer.on_thread_held(host, thread.name()));
     }
 
     /// Drops the CPU work of a hold that its task has abandoned.
     pub(super) fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
-        self.cores.cancel_work(&mut env.scheduler, host, thread, ticket);
+        self.cores.cancel_work(env, host, thread, ticket);
     }
 
     /// Releases up to `count` of a task's holds. Releasing the last one drops the thread's work and
@@ -200,13 +208,14 @@ impl Cpus {
     ) {
         let thread = &mut self.threads_by_host[host].threads[id as usize];
         if thread.release(task, count) {
+            env.trace(|tracer| tracer.on_thread_released(host, thread.name()));
             self.cores.cancel_thread_work(env.now(), host, id);
             thread.wake_waiting_tasks(&mut env.scheduler);
         }
     }
 
     pub(super) fn on_cores_due(&mut self, env: &mut Env, host: usize) {
-        self.cores.advance(&mut env.scheduler, host);
+        self.cores.advance(env, host);
     }
 
     pub(super) fn on_thread_runnable(&mut self, env: &mut Env, host: usize, boot: u32, id: u32) {
@@ -220,16 +229,12 @@ impl Cpus {
 
     /// Suspends the host's CPU work without losing its progress. Calls nest.
     pub(super) fn freeze(&mut self, env: &mut Env, host: usize) {
-        self.cores.freeze(
-            &mut env.scheduler,
-            host,
-            self.threads_by_host[host].threads.len() as u32,
-        );
+        self.cores.freeze(env, host, self.threads_by_host[host].threads.len() as u32);
     }
 
     /// Undoes one [`Cpus::freeze`].
     pub(super) fn thaw(&mut self, env: &mut Env, host: usize) {
-        self.cores.thaw(&mut env.scheduler, host, self.threads_by_host[host].threads.len() as u32);
+        self.cores.thaw(env, host, self.threads_by_host[host].threads.len() as u32);
     }
 
     /// Wakes the tasks that could not run, unless the process is still stopped.
@@ -241,13 +246,13 @@ impl Cpus {
         for thread in &mut self.threads_by_host[host].threads {
             thread.wake_runnable_tasks(&mut env.scheduler);
         }
-        self.cores.rearm(&mut env.scheduler, host);
+        self.cores.rearm(env, host);
     }
 
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
         self.program_holds(host).end_process();
         self.threads_by_host[host].threads.clear();
-        self.cores.cancel_host_work(&mut env.scheduler, host);
+        self.cores.cancel_host_work(env, host);
     }
 
     pub fn begin_steal(
@@ -282,7 +287,7 @@ impl Cpus {
             .map(|steal| steal.fraction.0)
             .max()
             .unwrap_or(0);
-        self.cores.set_speed_ppm(&mut env.scheduler, host, 1_000_000_u32.saturating_sub(stolen));
+        self.cores.set_speed_ppm(env, host, 1_000_000_u32.saturating_sub(stolen));
     }
 
     pub fn program_holds(&mut self, host: usize) -> &mut ProgramHolds {

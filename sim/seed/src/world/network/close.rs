@@ -38,6 +38,7 @@ impl Network {
                 }
             }
         }
+        self.endpoints[end].report_if_closed(env);
     }
 
     fn close_write(&mut self, env: &mut Env, end: usize) {
@@ -56,6 +57,7 @@ impl Network {
                 NetworkEvent::PacketArrival { endpoint: e.peer_endpoint, packet: Packet::Fin };
             return env.scheduler.schedule_in(0, fin);
         }
+        env.trace(|tracer| tracer.on_send(e.traced_id(&Packet::Fin), end, e.route()));
         e.send_queue.push_back((None, Packet::Fin));
         self.flush_send_queue(env, end);
         if self.endpoints[end].is_closed() {
@@ -107,6 +109,7 @@ impl Network {
         self.schedule_connection_replay(env, end);
         let e = &mut self.endpoints[end];
         e.error = Some(kind);
+        e.report_if_closed(env);
         e.nagle = None;
         e.readable_message_count = 0;
         let (senders, unsent): (Vec<_>, Vec<_>) = e.send_queue.drain(..).unzip();
@@ -143,6 +146,7 @@ impl Network {
         e.send_queue.iter_mut().for_each(|(ticket, _)| *ticket = None);
         self.close_read(env, end);
         self.close_write(env, end);
+        self.endpoints[end].report_if_closed(env);
     }
 
     /// Closes all sockets of a host. A host that loses power sends no resets.

@@ -18,6 +18,7 @@ use super::endpoint::Endpoint;
 use super::link::HostPair;
 use super::{Listener, Network};
 use crate::Time;
+use crate::critical_path::with_cause;
 use crate::model::link::exponential_backoff;
 use crate::world::env::Env;
 use crate::world::packet::{Port, Syn};
@@ -189,7 +190,14 @@ impl Network {
         if listener.connection_limit.is_some_and(|limit| listener.connection_count >= limit) {
             return retransmit_syn(env, syn);
         }
-        let end = self.establish_connection(env, (from_host, to_host), to_port, delivery_mode);
+        let (now, is_traced) = (env.now(), env.scheduler.is_traced);
+        let mut establish =
+            || self.establish_connection(env, (from_host, to_host), to_port, delivery_mode);
+        let end = if is_traced {
+            with_cause(now, |tracer| tracer.on_syn(connect_ticket, to_host), establish)
+        } else {
+            establish()
+        };
         let accepted = self.endpoints[end].peer_endpoint;
         self.endpoints[accepted].peer_port = syn.from_port;
         self.visit_accept_site(env, accepted);
@@ -213,7 +221,10 @@ impl Network {
         let accepted = initiator + 1;
         let connection_number = self.links[route].next_connection_number();
         for (host, peer_host, peer_endpoint) in [(from, to, accepted), (to, from, initiator)] {
+            let is_counted = delivery_mode == DeliveryMode::Stream;
+            env.series.on_connection(env.scheduler.now(), host, is_counted.into());
             self.endpoints.push(Endpoint {
+                is_counted,
                 host,
                 peer_endpoint,
                 peer_host,

@@ -11,6 +11,7 @@ use super::keepalive::KeepaliveTimer;
 use super::link::HostPair;
 use super::nagle::Nagle;
 use crate::Time;
+use crate::critical_path::MessageId;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::observe::{DeliveryStep, ObservedActivity};
 use crate::world::env::Env;
@@ -90,12 +91,35 @@ pub(super) struct Endpoint {
     pub peer_window_bytes: Option<u64>,
     /// The arrival time of the last packet that this endpoint sent.
     pub last_sent_arrives_at: Time,
+    /// Whether the series count it as an open connection.
+    pub is_counted: bool,
 }
 
 impl Endpoint {
     /// The link that this endpoint sends over.
     pub fn route(&self) -> HostPair {
         (self.host, self.peer_host)
+    }
+
+    /// The endpoints of a connection are an even index and the next one.
+    fn index(&self) -> usize {
+        self.peer_endpoint ^ 1
+    }
+
+    /// How the tracer knows a packet that this endpoint sends.
+    pub fn traced_id(&self, packet: &Packet) -> MessageId {
+        match packet {
+            Packet::Message(_, _, id) => MessageId::Data(*id),
+            Packet::Fin | Packet::WindowProbe => MessageId::Fin(self.index()),
+        }
+    }
+
+    /// Tells the series if the socket has stopped being an open connection.
+    pub fn report_if_closed(&mut self, env: &mut Env) {
+        if self.is_counted && (self.is_closed() || !self.is_alive_without_error()) {
+            self.is_counted = false;
+            env.series.on_connection(env.scheduler.now(), self.host, -1);
+        }
     }
 
     /// Whether the socket's process is alive and the socket has no error.
@@ -131,6 +155,7 @@ impl Endpoint {
         if env.observer.is_enabled() {
             let by = env.current_actor(self.host);
             number = env.observer.on_send(env.now(), by, self.peer_host, class, body.len());
+            env.trace(|tracer| tracer.on_send(MessageId::Data(number), self.index(), self.route()));
         }
         Packet::Message(class, body, number)
     }
@@ -141,6 +166,11 @@ impl Endpoint {
 pub(super) fn report_delivery_step(env: &Env, packet: &Packet, step: DeliveryStep) {
     if let Packet::Message(_, _, message_id) = *packet {
         env.notify_observer(|| ObservedActivity::Frame { frame: message_id, step });
+        env.trace(|tracer| match step {
+            DeliveryStep::Held => tracer.on_held(MessageId::Data(message_id)),
+            DeliveryStep::Lost(_) => tracer.on_lost(MessageId::Data(message_id)),
+            _ => {}
+        });
     }
 }
 

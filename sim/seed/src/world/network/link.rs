@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use host::unit::{Rate, Ratio, show_millis, show_rate, show_ratio};
 
 use crate::Time;
+use crate::critical_path::Transmission;
 use crate::draw::JitterStream;
 use crate::model::link::{Link as LinkModel, LinkParams, TransmitOutcome};
 use crate::model::overlaps::ActiveFaultValues;
@@ -133,7 +134,10 @@ impl Link {
         if lossy && self.model.loss_delay_ns(now, loss) >= timeout_ns(env) {
             return None;
         }
-        Some(self.model.transmit(now, bytes + PACKET_HEADER_BYTES, latency, loss))
+        let queued_ns = self.model.backlog_ns(now);
+        let outcome = self.model.transmit(now, bytes + PACKET_HEADER_BYTES, latency, loss);
+        self.report_packet(env, route, bytes, queued_ns);
+        Some(outcome)
     }
 
     pub fn transmit_datagram(
@@ -145,7 +149,27 @@ impl Link {
         let latency = self.sample_jitter(env, route);
         let loss = self.sample_jitter(env, route);
         self.count_fault_effects(env, loss);
-        self.model.transmit_datagram(env.now(), bytes + PACKET_HEADER_BYTES, latency, loss)
+        let queued_ns = self.model.backlog_ns(env.now());
+        let outcome =
+            self.model.transmit_datagram(env.now(), bytes + PACKET_HEADER_BYTES, latency, loss);
+        self.report_packet(env, route, bytes, queued_ns);
+        outcome
+    }
+
+    #[inline(always)]
+    fn report_packet(&self, env: &mut Env, (from, _): HostPair, bytes: u64, queued_ns: Time) {
+        let now = env.now();
+        let busy_until = now + self.model.backlog_ns(now);
+        env.series.on_packet(now, from, bytes + PACKET_HEADER_BYTES, queued_ns, busy_until);
+    }
+
+    /// What the packet that has just entered the link has ahead of it.
+    pub fn last_transmission(&self, now: Time) -> Transmission {
+        Transmission {
+            bandwidth_ns: self.model.backlog_ns(now),
+            is_lossy: self.model.loss_at(now).0 > 0,
+            latency_max_ns: self.model.law.latency.at_ppm(990_000) + self.model.extra_latency_ns,
+        }
     }
 
     /// Counts the delay and the loss of a packet as effects of the faults that cause them.

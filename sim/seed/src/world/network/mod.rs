@@ -118,6 +118,9 @@ impl Network {
             NetworkEvent::SynAck { connect_ticket, endpoint, retransmissions } => {
                 self.on_syn_ack(env, connect_ticket, endpoint, retransmissions);
             }
+            NetworkEvent::PacketArrival { endpoint, packet } if env.scheduler.is_traced => {
+                self.on_traced_arrival(env, endpoint, packet)
+            }
             NetworkEvent::PacketArrival { endpoint, packet } => {
                 self.on_arrival(env, endpoint, packet)
             }

@@ -50,6 +50,7 @@ impl Network {
             return false;
         }
         nagle.class = class;
+        env.trace(|tracer| tracer.on_coalesced(end));
         self.update_coalescer(env, end, |coalescer, now| coalescer.hold(now, &body.to_bytes()));
         true
     }

@@ -14,6 +14,7 @@ use host::{DeliveryMode, invariant, model_bug};
 
 use super::Network;
 use super::endpoint::{report_delivery_step, report_lost};
+use crate::critical_path::with_cause;
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
@@ -24,6 +25,13 @@ use crate::world::scheduler::WaitReason;
 const DIGEST_PREFIX_BYTES: usize = 96;
 
 impl Network {
+    /// Makes the packet the cause of everything that its arrival wakes or releases.
+    #[cold]
+    pub(super) fn on_traced_arrival(&mut self, env: &mut Env, end: usize, packet: Packet) {
+        let id = self.endpoints[self.endpoints[end].peer_endpoint].traced_id(&packet);
+        with_cause(env.now(), |tracer| tracer.on_arrival(id), || self.on_arrival(env, end, packet));
+    }
+
     pub(super) fn on_arrival(&mut self, env: &mut Env, end: usize, packet: Packet) {
         let now = env.now();
         let bytes = packet.payload_len();

@@ -144,6 +144,7 @@ impl Network {
         let timeout_ns = |env: &Env| self.endpoints[end].retransmit_give_up_ns(env);
         match link.transmit(env, route, packet.payload_len(), timeout_ns) {
             Some(TransmitOutcome::Arrives(at)) => {
+                self.trace_transmission(env, end, &packet);
                 let late = match self.active_message_fault_count {
                     0 => 0,
                     _ => self.apply_stream_faults(env, end, &mut packet),
@@ -172,7 +173,9 @@ impl Network {
         if self.links[route].is_held() {
             return self.park_packet(env, end, packet);
         }
-        match self.links[route].transmit_datagram(env, route, packet.payload_len()) {
+        let outcome = self.links[route].transmit_datagram(env, route, packet.payload_len());
+        self.trace_transmission(env, end, &packet);
+        match outcome {
             TransmitOutcome::Arrives(at) if self.active_message_fault_count > 0 => {
                 self.deliver_with_faults(env, end, at, packet);
             }
@@ -195,6 +198,17 @@ impl Network {
             at,
             NetworkEvent::PacketArrival { endpoint: self.endpoints[end].peer_endpoint, packet },
         );
+    }
+
+    #[inline(always)]
+    fn trace_transmission(&self, env: &Env, end: usize, packet: &Packet) {
+        env.trace(|tracer| {
+            let e = &self.endpoints[end];
+            tracer.on_transmit(
+                e.traced_id(packet),
+                self.links[e.route()].last_transmission(env.now()),
+            );
+        });
     }
 
     /// Buffers a packet on a held link.

@@ -16,6 +16,7 @@ use host::invariant;
 
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
+use crate::critical_path::{Tracer, with_cause, with_tracer};
 use crate::madsim_clock::MadsimClock;
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, wake_task};
 use event_queue::EventQueue;
@@ -51,6 +52,8 @@ pub(crate) struct Scheduler {
     /// The futures of ended tasks. Their `Drop` is node code, so it must not run while the world is
     /// borrowed.
     discarded_futures: Vec<TaskFuture>,
+    /// Whether the run has a tracer of critical paths.
+    pub is_traced: bool,
 }
 
 /// Time and events.
@@ -77,6 +80,14 @@ impl Scheduler {
     #[inline]
     pub fn schedule_in(&mut self, ns: Time, event: impl Into<ScheduledEvent>) {
         self.schedule(self.now + ns, event);
+    }
+
+    /// See [`super::Env::trace`].
+    #[inline]
+    pub fn trace(&self, report: impl FnOnce(&mut Tracer)) {
+        if self.is_traced {
+            with_tracer(|tracer| report(tracer.at(self.now)));
+        }
     }
 
     /// Makes the engine check now whether the run should enter another phase or end.
@@ -158,7 +169,9 @@ impl Scheduler {
     #[inline]
     pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
         let task = self.current_task.unwrap_or(u64::MAX);
-        self.requests.insert(host, task, RequestState::Pending(reason))
+        let ticket = self.requests.insert(host, task, RequestState::Pending(reason));
+        self.trace(|tracer| tracer.on_request(ticket, host, reason.traced_as()));
+        ticket
     }
 
     /// Creates a request that is already complete.
@@ -175,6 +188,21 @@ impl Scheduler {
     /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
     #[inline]
     pub fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
+        if self.is_traced {
+            self.complete_traced_request(ticket, outcome);
+        } else {
+            self.complete_and_wake(ticket, outcome);
+        }
+    }
+
+    #[cold]
+    fn complete_traced_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
+        let cause_of = |tracer: &mut Tracer| tracer.on_complete(ticket);
+        with_cause(self.now, cause_of, || self.complete_and_wake(ticket, outcome));
+    }
+
+    #[inline(always)]
+    fn complete_and_wake(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         if let Some(id) = self.requests.complete(ticket, outcome)
             && let Some(task) = self.tasks.get_mut(id as usize)
         {

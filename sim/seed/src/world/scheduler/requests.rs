@@ -8,6 +8,7 @@ use std::task::{Poll, Waker};
 use host::Mono;
 use host::backend::{OpOutput, Ticket};
 
+use crate::critical_path::{RequestKind, Wait};
 use crate::ready::wake_task;
 
 /// The reason why a request is pending. Deadlock reports include it.
@@ -28,6 +29,22 @@ pub(crate) enum WaitReason {
     StopRequest,
     Join(u64),
     GarbageCollection,
+}
+
+impl WaitReason {
+    /// The component that serves the request may add details.
+    pub(super) fn traced_as(self) -> RequestKind {
+        match self {
+            WaitReason::Sleep(_) => RequestKind::Sleep,
+            WaitReason::Delay => RequestKind::Queued(Wait::Computing),
+            WaitReason::Disk => RequestKind::Queued(Wait::DiskQueue),
+            WaitReason::Connect => RequestKind::Queued(Wait::Network),
+            WaitReason::CpuWork(_) => RequestKind::Queued(Wait::CoreQueue),
+            WaitReason::GarbageCollection => RequestKind::Queued(Wait::GarbageCollection),
+            WaitReason::Recv(_) => RequestKind::Receive,
+            _ => RequestKind::Other,
+        }
+    }
 }
 
 /// A request that has not completed.

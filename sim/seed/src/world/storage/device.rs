@@ -43,8 +43,15 @@ pub(super) enum DeviceJobKind {
 }
 
 impl DeviceJobKind {
-    fn is_awaited(&self) -> bool {
-        !matches!(self, Self::CleanPages | Self::BackgroundSync { writer: None, .. })
+    /// The request that waits for the job.
+    pub fn ticket(&self) -> Option<Ticket> {
+        match self {
+            Self::Sync { ticket, .. } | Self::Read { ticket, .. } | Self::Wait { ticket, .. } => {
+                Some(*ticket)
+            }
+            Self::BackgroundSync { writer, .. } => writer.as_ref().map(|(ticket, _)| *ticket),
+            Self::CleanPages => None,
+        }
     }
 }
 
@@ -133,14 +140,31 @@ impl BlockDevice {
         entry.map(|(_, job)| job)
     }
 
-    pub(super) fn take_finished_job(&mut self, env: &mut Env, id: u64) -> Option<DeviceJob> {
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &DeviceJob> {
+        self.jobs.iter().map(|(_, job)| job)
+    }
+
+    /// `index` is this device's index.
+    #[inline]
+    pub(super) fn report_load(&self, env: &mut Env, index: usize) {
+        let busy = self.fair_queue.busy_server_count().into();
+        env.series.on_device_load(env.scheduler.now(), index, busy, self.jobs.len() as u64);
+    }
+
+    /// Also returns whether a fault has delayed the job.
+    pub(super) fn take_finished_job(
+        &mut self,
+        env: &mut Env,
+        id: u64,
+    ) -> Option<(DeviceJob, bool)> {
         let job = self.remove_job(id)?;
-        if let Some(since) = self.delayed_since.remove(&id).filter(|_| job.kind.is_awaited()) {
+        let delayed_since = self.delayed_since.remove(&id);
+        if let Some(since) = delayed_since.filter(|_| job.kind.ticket().is_some()) {
             // A node may flush its files before it exits on an error.
             let delay = since..env.now();
             env.hosts[job.host].extend_error_grace(delay, Time::MAX);
         }
-        Some(job)
+        Some((job, delayed_since.is_some()))
     }
 
     /// Schedules the device's next event, unless an earlier one is scheduled. `index` is this

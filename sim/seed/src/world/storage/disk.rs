@@ -82,7 +82,10 @@ pub(super) fn probe(env: &Env) -> Option<Arc<Probe>> {
 }
 
 /// Nothing in `files` may be pending.
-fn mount(env: &Env, mut files: FileSystem) -> SharedFileSystem {
+fn mount(env: &Env, host: usize, mut files: FileSystem) -> SharedFileSystem {
+    if env.hosts.is_node(host) {
+        files.start_logging_usage();
+    }
     if probe(env).is_some_and(|probe| probe.records) {
         files.start_recording();
     }
@@ -96,7 +99,7 @@ impl HostDisk {
         HostDisk {
             host,
             capacity,
-            shared: mount(env, flat::format(env.disk_model, capacity.0)),
+            shared: mount(env, host, flat::format(env.disk_model, capacity.0)),
             has_linux_tree: false,
             commit_due: None,
             is_journal_timer_armed: false,
@@ -248,6 +251,7 @@ impl HostDisk {
         bytes: u64,
         class: IoClass,
     ) -> bool {
+        self.report_usage(env);
         self.cached_files.insert(file);
         *self.bytes_written_by_class.entry(class.0).or_default() += bytes;
         self.dirty_pages.wrote(env.now(), file, bytes);

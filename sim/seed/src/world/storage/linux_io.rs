@@ -10,6 +10,7 @@ use host::backend::{OpOutput, Ticket};
 
 use super::device::{DeviceJob, DeviceJobKind};
 use super::{AwaitedSync, Storage};
+use crate::critical_path::Wait;
 use crate::model::files::persistence;
 use crate::world::env::Env;
 use crate::world::scheduler::WaitReason;
@@ -63,12 +64,16 @@ impl Storage {
         let bytes =
             disk.files().contents(inode).written().within(range).map(|it| it.end - it.start).sum();
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
-        if is_cached || bytes == 0 {
-            env.scheduler.complete_in(self.params.read_cost(bytes, true), ticket, OpOutput::Unit);
+        let is_cached = is_cached || bytes == 0;
+        let cost = self.params.read_cost(bytes, is_cached);
+        let wait = if is_cached { Wait::PageCache } else { Wait::DiskRead };
+        disk.trace_service(env, ticket, inode, [(wait, cost)]);
+        if is_cached {
+            env.scheduler.complete_in(cost, ticket, OpOutput::Unit);
         } else {
             let kind = DeviceJobKind::Wait { ticket, outcome: OpOutput::Unit };
             let job = DeviceJob { host, file: inode, dirty_bytes: 0, kind };
-            self.submit_job(env, "read", self.params.read_cost(bytes, false), job);
+            self.submit_job(env, "read", cost, job);
         }
         ticket
     }

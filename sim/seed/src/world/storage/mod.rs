@@ -18,6 +18,7 @@ mod losses;
 mod node_io;
 mod sites;
 mod tearing;
+mod tracing;
 mod volumes;
 mod writeback;
 
@@ -30,6 +31,7 @@ use super::env::Env;
 use super::faults::DiskEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
+use crate::critical_path::Wait;
 use crate::model::disk::DiskParams;
 use crate::site::SiteKind;
 use device::{BlockDevice, DeviceJob, DeviceJobKind};
@@ -64,7 +66,7 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    pub(super) fn new(env: &Env) -> Storage {
+    pub(super) fn new(env: &mut Env) -> Storage {
         let hardware = &env.profile.hardware;
         let params = DiskParams {
             write_bandwidth: hardware.disk_write_bandwidth,
@@ -123,6 +125,9 @@ impl Storage {
         let demand = self.params.sync_demand(bytes, disk.sample_fsync_jitter(env));
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         let file = scope.inode().unwrap_or(0);
+        let transfer_ns = self.params.device_write_demand(bytes) - self.params.op_ns;
+        let service = [(Wait::DiskWrite, transfer_ns), (Wait::Fsync, demand - transfer_ns)];
+        disk.trace_service(env, ticket, file, service);
         disk.visit_sync_site(env, &scope, SiteKind::Fsync);
         env.notify_disk_triggers(DiskEvent::Syncing, host);
         let request = disk.files().begin_sync(scope);
@@ -135,6 +140,7 @@ impl Storage {
         let slowed_ns = self.disks[job.host].apply_slowdown(env, demand_ns);
         let id = self.next_handle_or_job_id();
         let device = self.device_table.device_of_file(job.host, job.file);
+        self.trace_queue(env, device, &job);
         self.device_table[device].submit(env, id, class, slowed_ns, job);
         if slowed_ns > demand_ns {
             self.device_table[device].mark_delayed(id, env.now());
@@ -145,10 +151,16 @@ impl Storage {
     /// Completes the jobs that the device has finished by now, and schedules its next event.
     pub(super) fn advance_device(&mut self, env: &mut Env, device: usize) {
         for id in self.device_table[device].advance(env.now()) {
-            if let Some(job) = self.device_table[device].take_finished_job(env, id) {
+            if let Some((job, was_delayed)) = self.device_table[device].take_finished_job(env, id) {
+                if was_delayed {
+                    self.disks[job.host].trace_fault(env, &job);
+                } else {
+                    self.trace_queue(env, device, &job);
+                }
                 self.finish_job(env, job);
             }
         }
+        self.device_table[device].report_load(env, device);
         self.device_table[device].schedule_next_event(env, device);
     }
 
@@ -209,6 +221,7 @@ impl Storage {
             self.drop_jobs(env, host);
         }
         self.disks[host].close_all_files();
+        self.disks[host].report_usage(env);
     }
 
     /// Cuts the power of a host that has no process. See [`HostDisk::lose_power`].
@@ -220,7 +233,9 @@ impl Storage {
         spec: PowerLossSpec<'_>,
     ) -> PowerLossOutcome {
         self.drop_jobs(env, host);
-        self.disks[host].lose_power(env, rng, spec)
+        let outcome = self.disks[host].lose_power(env, rng, spec);
+        self.disks[host].report_usage(env);
+        outcome
     }
 
     fn drop_jobs(&mut self, env: &mut Env, host: usize) {

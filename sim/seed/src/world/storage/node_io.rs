@@ -9,6 +9,7 @@ use host::{Chunks, IoClass, OpenMode};
 
 use super::device::{DeviceJob, DeviceJobKind};
 use super::{AwaitedSync, Storage, volumes};
+use crate::critical_path::Wait;
 use crate::model::files::FileNo;
 use crate::world::env::Env;
 use crate::world::faults::DiskEvent;
@@ -30,7 +31,7 @@ impl Storage {
         let file = flat::open(&mut self.disks[host].files(), path, mode)?;
         let handle = self.next_handle_or_job_id();
         self.disks[host].open_files.insert(handle, file);
-        self.device_table.assign_device(host, path, file);
+        self.device_table.assign_device(env, host, path, file);
         if wants_lock {
             self.locks.lock(host, path, handle);
         }
@@ -161,6 +162,9 @@ impl Storage {
         let is_cached = !is_direct && disk.is_cached(file);
         let cost = self.params.read_cost(bytes, is_cached);
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
+        let wait = if is_cached { Wait::PageCache } else { Wait::DiskRead };
+        self.disks[host].trace_service(env, ticket, file, [(wait, cost)]);
+        let disk = &self.disks[host];
         if is_cached {
             let data = flat::read(&disk.files(), file, range);
             env.scheduler.complete_in(cost, ticket, OpOutput::Data(data));

@@ -40,7 +40,7 @@ pub(super) fn check_same_volume(from: &str, to: &str) -> Result<()> {
 }
 
 impl DeviceTable {
-    pub fn new(env: &Env) -> DeviceTable {
+    pub fn new(env: &mut Env) -> DeviceTable {
         let hardware = &env.profile.hardware;
         let mut volumes =
             DeviceTable { lanes_per_device: hardware.disk_lanes, ..DeviceTable::default() };
@@ -48,6 +48,7 @@ impl DeviceTable {
             let is_shared =
                 hardware.disk_devices == DeviceSharing::Shared && env.hosts.is_node(host);
             if host == 0 || !is_shared {
+                env.series.add_device((!is_shared).then_some(host), "", volumes.lanes_per_device);
                 volumes.devices.push(BlockDevice::new(volumes.lanes_per_device));
             }
             volumes.first_devices.push(volumes.devices.len() - 1);
@@ -56,10 +57,11 @@ impl DeviceTable {
     }
 
     /// Records the device of a file that was opened as `path`.
-    pub fn assign_device(&mut self, host: usize, path: &str, file: FileNo) {
+    pub fn assign_device(&mut self, env: &mut Env, host: usize, path: &str, file: FileNo) {
         let Some(volume) = volume_of(path) else { return };
         let device =
             self.additional_devices.entry((host, volume.to_string())).or_insert_with(|| {
+                env.series.add_device(Some(host), volume, self.lanes_per_device);
                 self.devices.push(BlockDevice::new(self.lanes_per_device));
                 self.devices.len() - 1
             });

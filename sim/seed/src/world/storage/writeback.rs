@@ -10,6 +10,7 @@ use super::Storage;
 use super::device::{DeviceJob, DeviceJobKind};
 use super::disk::HostDisk;
 use crate::Time;
+use crate::critical_path::Wait;
 use crate::model::files::{FileNo, persistence};
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
@@ -36,7 +37,9 @@ impl Storage {
             let dirty_bytes = disk.take_dirty_bytes(file);
             self.submit_writeback(env, host, file, dirty_bytes, Some((class, ticket, done)));
         } else {
-            env.scheduler.complete_in(self.params.write_cost(bytes), ticket, done);
+            let cost = self.params.write_cost(bytes);
+            disk.trace_service(env, ticket, file, [(Wait::PageCache, cost)]);
+            env.scheduler.complete_in(cost, ticket, done);
         }
         ticket
     }
@@ -76,13 +79,18 @@ impl Storage {
         };
         drop(files);
         let job = DeviceJob { host, file, dirty_bytes, kind };
-        self.submit_job(env, class, self.params.device_write_demand(bytes), job);
+        let demand = self.params.device_write_demand(bytes);
+        if let Some(ticket) = job.kind.ticket() {
+            self.disks[host].trace_service(env, ticket, file, [(Wait::DiskWrite, demand)]);
+        }
+        self.submit_job(env, class, demand, job);
     }
 
     /// Schedules a journal commit for a change to metadata, if the file system has a journal.
     pub fn on_metadata_change(&mut self, env: &mut Env, host: usize) {
         let disk = &mut self.disks[host];
         disk.visit_metadata_site(env);
+        disk.report_usage(env);
         let Some(interval) = disk.model().commit_interval() else { return };
         if disk.commit_due.is_none() && persistence(&disk.files()).has_pending_metadata() {
             let due = *disk.commit_due.insert(env.now() + nanos(interval));

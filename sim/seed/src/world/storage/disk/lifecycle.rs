@@ -43,7 +43,7 @@ impl HostDisk {
             *file = numbers[file];
             files.acquire(*file);
         }
-        self.shared = mount(env, files);
+        self.shared = mount(env, self.host, files);
         self.has_linux_tree = true;
     }
 
@@ -109,7 +109,7 @@ impl HostDisk {
             let recorded = RecordedPowerLoss { host, at_ns: env.now(), model, recording, loss };
             probe.observed().power_losses.push(recorded);
         }
-        self.shared = mount(env, after.files);
+        self.shared = mount(env, self.host, after.files);
 
         // The survivor without a path counts directory operations instead of bytes.
         let directory = survivors.iter().filter(|s| s.path.is_empty());
@@ -193,8 +193,9 @@ impl HostDisk {
         let DiskImage { mut files, has_linux_tree } = image.unwrap_or_else(empty);
         files.skip_inode_numbers_of(&self.files());
         env.add_to_digest("disk_changed", env.hosts.rng_key(self.host), files.used_bytes());
-        self.shared = mount(env, files);
+        self.shared = mount(env, self.host, files);
         self.has_linux_tree = has_linux_tree;
         self.apply_capacity_limits();
+        self.report_usage(env);
     }
 }
