@@ -210,7 +210,11 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "How often a consensus loop was delayed by more than a heartbeat interval.",
     ),
     ("wal_segments_max", "count", "The peak number of log segment files on one node."),
-    ("wal_bytes_max", "bytes", "The peak size of the log files on one node."),
+    (
+        "wal_bytes_max",
+        "bytes",
+        "The peak size of the log files on one node, which are those in `wal/`."
+    ),
     (
         "table_written_bytes",
         "bytes",
@@ -225,8 +229,19 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     (
         "disk_used_max",
         "bytes",
-        "The peak size of all files on one node, sampled when a log segment is created, when a \
-         snapshot becomes durable, and at the end.",
+        "The peak disk space that all files of one node occupy, including deleted files that are \
+         still open.",
+    ),
+    (
+        "open_files_max",
+        "count",
+        "The peak number of open files on one node. For programs, these are the file descriptors of \
+         all processes, including sockets and pipes."
+    ),
+    (
+        "connections_max",
+        "count",
+        "The peak number of TCP connections with other hosts that are open on one node."
     ),
     (
         "applied_after_close",
@@ -270,7 +285,8 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "heap_max",
         "bytes",
         "The peak memory use of one node's process: live allocations, uncollected garbage and \
-         runtime overhead.",
+         runtime overhead. Like the other memory metrics, it is absent unless the node declares its \
+         allocations, which programs and tokio code do not.",
     ),
     (
         "heap_end",
@@ -588,7 +604,11 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     ("frames", "count", "Messages sent between all hosts, including clients."),
     ("frame_bytes", "bytes", "The total size of the messages sent between all hosts."),
     ("calls_unanswered", "count", "Distinct unsupported syscalls that programs made."),
-    ("device_syncs", "count", "Device flushes on all hosts."),
+    (
+        "device_syncs",
+        "count",
+        "Completed fsyncs of files on all hosts. Those of directories do not count."
+    ),
     (
         "nodes_excused",
         "count",

@@ -40,6 +40,15 @@ pub(crate) fn make_without_argument<C: Check + Default + 'static>(
     reject_argument(argument).map(|()| Box::new(C::default()) as Box<dyn Check>)
 }
 
+/// Creates a group of metrics that are absent unless a node has emitted one of the group's events. A
+/// node of another kind has no snapshots or elections to count, which is not the same as zero.
+#[cfg(feature = "elections")]
+pub(crate) fn make_if_heard<C: Check + Default + 'static>(
+    argument: Option<&str>,
+) -> Result<Box<dyn Check>, String> {
+    make_without_argument::<super::if_heard::IfHeard<C>>(argument)
+}
+
 /// Fails if the scenario passed an argument to the check.
 pub(crate) fn reject_argument(argument: Option<&str>) -> Result<(), String> {
     let error = |text| format!("this check takes no argument; remove `({text})`");

@@ -33,7 +33,7 @@ use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, cut_off_metric};
-use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::entry::{define_metric_group, make_if_heard};
 use crate::common::metric;
 use crate::common::node::termination_cause;
 #[cfg(feature = "raft")]
@@ -45,7 +45,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
      preceding second), leader_changes, no_leader_total and no_leader_max (total and longest \
      time without a leader, from the first leader to the end of the settle phase), \
      no_leader_cut_off (whether the end of the load or of the run interrupted such a time)",
-    make_without_argument::<ElectionMetrics>,
+    make_if_heard::<ElectionMetrics>,
 );
 
 /// A node's last reported role and term in a group.

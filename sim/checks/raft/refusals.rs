@@ -7,14 +7,14 @@ use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::entry::{define_metric_group, make_if_heard};
 use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures rejected and failed work: bodies_refused (peer requests larger than body_limit), \
      snapshots_failed (local snapshots that failed), restores_failed (snapshots not restored for \
      lack of memory)",
-    make_without_argument::<RaftFailureMetrics>,
+    make_if_heard::<RaftFailureMetrics>,
 );
 
 #[derive(Default)]

@@ -12,7 +12,7 @@ use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
-use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::entry::{define_metric_group, make_if_heard};
 use crate::common::metric;
 use crate::common::node::termination_cause;
 
@@ -21,7 +21,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
      time from start to durability), snapshots_installed (received from a peer), snapshot_1 to \
      snapshot_5 (time to serialise a host's first to fifth snapshot), snapshot_cut_off \
      (whether the run ended during its longest snapshot)",
-    make_without_argument::<SnapshotMetrics>,
+    make_if_heard::<SnapshotMetrics>,
 );
 
 /// The metric names for a host's first five snapshots.

@@ -7,13 +7,13 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::entry::{define_metric_group, make_if_heard};
 use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures consensus loop delays: thread_late_max (the longest), thread_late_count (how many \
      exceeded the heartbeat interval)",
-    make_without_argument::<LoopDelayMetrics>,
+    make_if_heard::<LoopDelayMetrics>,
 );
 
 #[derive(Default)]

@@ -1,30 +1,26 @@
 //! Metrics of the store's table, batches and value encoding: the bytes written to an on-disk table
-//! and its peak size, the peak size of all files of a node, the commands per batch, and the bytes
-//! of values per byte of log.
+//! and its exact peak size, the commands per batch, and the bytes of values per byte of log.
 //!
-//! File sizes are sampled when a log segment is created, when a snapshot becomes durable (while the
-//! previous one still exists), and at the end. They can be larger between samples. `log_ratio`
-//! counts a value once for each node that encoded it, so a command that was proposed twice counts
-//! twice, as it does in the log. Values that no node encoded are not counted, and the ratio is
-//! absent if values are logged without encoding. Table sizes are absent if there is no table on
-//! disk.
+//! `log_ratio` counts a value once for each node that encoded it, so a command that was proposed
+//! twice counts twice, as it does in the log. Values that no node encoded are not counted, and the
+//! ratio is absent if values are logged without encoding. Table sizes are absent if there is no
+//! table on disk.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
 use store::event::StoreEvent;
 
-use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::entry::{define_metric_group, make_if_heard};
 use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
-    "measures the store's table and batches: table_written_bytes, table_bytes_max, disk_used_max \
-     (all files) and written_bytes (log, table and snapshots), each as the maximum over all \
-     nodes; batch_mean (commands per batch) and batches_given_up (not applied in time); for \
-     encoded values, log_ratio (value bytes per log byte) and write_amplification (bytes written \
-     per value byte); applied_after_close (nodes that applied a command after closing their \
-     table)",
-    make_without_argument::<StoreTableMetrics>,
+    "measures the store's table and batches: table_written_bytes, table_bytes_max and \
+     written_bytes (log, table and snapshots), each as the maximum over all nodes; batch_mean \
+     (commands per batch) and batches_given_up (not applied in time); for encoded values, \
+     log_ratio (value bytes per log byte) and write_amplification (bytes written per value byte); \
+     applied_after_close (nodes that applied a command after closing their table)",
+    make_if_heard::<StoreTableMetrics>,
 );
 
 /// The directory of a node's table files.
@@ -32,10 +28,6 @@ const TABLE_DIR: &str = "table/";
 
 #[derive(Default)]
 struct StoreTableMetrics {
-    /// The peak size of one node's table.
-    peak_table_bytes: u64,
-    /// The peak size of all files of one node.
-    peak_disk_bytes: u64,
     batch_count: u64,
     batched_commands: u64,
     batches_timed_out: u64,
@@ -46,18 +38,6 @@ struct StoreTableMetrics {
 }
 
 impl StoreTableMetrics {
-    fn record_sizes(&mut self, table: u64, disk: u64) {
-        self.peak_table_bytes = self.peak_table_bytes.max(table);
-        self.peak_disk_bytes = self.peak_disk_bytes.max(disk);
-    }
-
-    fn sample_sizes(&mut self, view: &CheckView<'_>, host: usize) {
-        self.record_sizes(
-            view.file_bytes_with_prefix(host, TABLE_DIR),
-            view.file_bytes_with_prefix(host, ""),
-        );
-    }
-
     fn record(&mut self, event: &StoreEvent) {
         match event {
             StoreEvent::Batched { commands, .. } => {
@@ -71,15 +51,20 @@ impl StoreTableMetrics {
         }
     }
 
-    /// Returns the metrics. The arguments are the bytes written to the table, to the log, and to
+    /// Returns the metrics. The last arguments are the bytes written to the table, to the log, and to
     /// the table, log and snapshots together, each as the maximum over all nodes.
-    fn metrics(&self, table_written: u64, log_written: u64, written: u64) -> Vec<Measure> {
+    fn metrics(
+        &self,
+        peak_table_bytes: u64,
+        table_written: u64,
+        log_written: u64,
+        written: u64,
+    ) -> Vec<Measure> {
         let mut out = Vec::new();
         if table_written > 0 {
             out.push(metric::bytes("table_written_bytes", table_written));
-            out.push(metric::bytes("table_bytes_max", self.peak_table_bytes));
+            out.push(metric::bytes("table_bytes_max", peak_table_bytes));
         }
-        out.push(metric::bytes("disk_used_max", self.peak_disk_bytes));
         out.push(metric::count("applied_after_close", self.boots_applying_after_close));
         let batch = (self.batched_commands * 1000).checked_div(self.batch_count);
         if let Some(value) = batch {
@@ -104,16 +89,8 @@ impl StoreTableMetrics {
 impl Check for StoreTableMetrics {
     hears!(RaftEvent, StoreEvent; no entries);
 
-    fn observe(
-        &mut self,
-        observed: &ObservedEvent<'_>,
-        view: &CheckView<'_>,
-    ) -> Result<(), Finding> {
-        if let Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) =
-            observed.get()
-        {
-            self.sample_sizes(view, observed.host);
-        } else if let Some(event) = observed.get() {
+    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+        if let Some(event) = observed.get() {
             self.record(event);
         }
         Ok(())
@@ -122,15 +99,17 @@ impl Check for StoreTableMetrics {
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
         let nodes = 0..view.node_count();
         let max_of = |of: &dyn Fn(usize) -> u64| nodes.clone().map(of).max().unwrap_or(0);
-        let mut end = StoreTableMetrics { ..*self };
-        end.record_sizes(
-            max_of(&|host| view.file_bytes_with_prefix(host, TABLE_DIR)),
-            max_of(&|host| view.file_bytes_with_prefix(host, "")),
-        );
+        let peak_table_bytes =
+            max_of(&|host| view.peak_of_directory(host, TABLE_DIR).map_or(0, |peak| peak.bytes));
         let written = |class| move |host| view.written_bytes(host, class);
         let layers = ["wal", "snapshot", "table"];
         let sum = |host| layers.iter().map(|class| view.written_bytes(host, class)).sum();
-        end.metrics(max_of(&written("table")), max_of(&written("wal")), max_of(&sum))
+        self.metrics(
+            peak_table_bytes,
+            max_of(&written("table")),
+            max_of(&written("wal")),
+            max_of(&sum),
+        )
     }
 }
 
@@ -150,25 +129,20 @@ mod tests {
         check.record(&StoreEvent::Encoded { raw: 850, body: 10 });
         check.record(&StoreEvent::AppliedAfterClose { index: 3 });
         check.record(&StoreEvent::BatchGivenUp { commands: 2 });
-        check.record_sizes(7, 20);
-        check.record_sizes(5, 30);
-        let all = check.metrics(40, 10, 1_700);
+        let all = check.metrics(7, 40, 10, 1_700);
         assert_eq!(metric_value(&all, "batch_mean"), Some(4_500));
         assert_eq!(metric_value(&all, "log_ratio"), Some(85_000));
         assert_eq!(metric_value(&all, "write_amplification"), Some(2_000));
         assert_eq!(metric_value(&all, "applied_after_close"), Some(1));
         assert_eq!(metric_value(&all, "batches_given_up"), Some(1));
-        assert_eq!(
-            (metric_value(&all, "table_bytes_max"), metric_value(&all, "disk_used_max")),
-            (Some(7), Some(30))
-        );
+        assert_eq!(metric_value(&all, "table_bytes_max"), Some(7));
         assert!(all.iter().all(|m| CHECK_DEFINITION.about.contains(m.name)));
     }
 
     #[test]
     fn metrics_without_data_are_absent() {
-        let all = StoreTableMetrics::default().metrics(0, 900, 900);
+        let all = StoreTableMetrics::default().metrics(0, 0, 900, 900);
         let names: Vec<&str> = all.iter().map(|m| m.name).collect();
-        assert_eq!(names, ["disk_used_max", "applied_after_close", "written_bytes"]);
+        assert_eq!(names, ["applied_after_close", "written_bytes"]);
     }
 }

@@ -62,9 +62,8 @@ fn listed_checks_and_metrics_are_those_that_observe_programs() {
 
     let unlisted = &nonzero(&run["compared"]) - &names(&list, "checks");
     assert_eq!(unlisted, BTreeSet::new(), "{run}");
-    // These hold the profile's overhead of a process, not the program's memory.
     let unlisted = &nonzero(&run["measures"]) - &names(&list, "measures");
-    assert_eq!(unlisted, BTreeSet::from(["heap_end", "heap_max"]), "{run}");
+    assert_eq!(unlisted, BTreeSet::new(), "{run}");
     for name in names(&list, "measures") {
         assert!(run["measures"][name].is_number() || name == "calls_unanswered", "{name}");
     }

@@ -7,7 +7,8 @@
 //! To show whether writes slow down over time, the acknowledged writes are split into four equal
 //! quarters in order of acknowledgement, and the mean of each is reported. An operation without an
 //! outcome counts only in `unfinished`, and the read-back is not counted at all. Write or read
-//! quantiles require at least one acknowledged write or read, and quarters require four writes.
+//! quantiles require at least one acknowledged write or read, and quarters require four writes. An
+//! operation that a client prints only when it completes has no latency.
 //!
 //! `no_ack_max` is the longest outage as users see it: the longest time in which writes were
 //! requested and none was acknowledged. It runs from the first request after the previous
@@ -21,15 +22,16 @@
 
 use std::collections::BTreeMap;
 
+use events::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::internal::OperationClass;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
-use crate::common::operation::OperationKind;
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
 use crate::optional::producer::{self, ProducerBacklogEvent};
@@ -56,11 +58,10 @@ enum TimedOpKind {
 
 impl TimedOpKind {
     fn from_name(name: &str) -> Option<TimedOpKind> {
-        match OperationKind::from_name(name) {
-            Some(OperationKind::Write | OperationKind::Delete) => Some(TimedOpKind::Write),
-            Some(OperationKind::Read | OperationKind::RangeRead) => Some(TimedOpKind::Read),
-            None if matches!(name, "produce" | "upsert") => Some(TimedOpKind::Write),
-            None => (name == "consume").then_some(TimedOpKind::Read),
+        match OperationClass::of(name) {
+            OperationClass::Write => Some(TimedOpKind::Write),
+            OperationClass::Read => Some(TimedOpKind::Read),
+            OperationClass::Other => None,
         }
     }
 }
@@ -87,6 +88,9 @@ struct LatencyMetrics {
     faults_since_read: UnresolvedFaults,
     load_began_at: Option<Time>,
     load_ended_at: Option<Time>,
+    /// Whether the operation that returns next was printed only at its completion, so that it seems to
+    /// take no time.
+    is_next_return_untimed: bool,
 }
 
 /// Tracks the longest period in which writes were requested and none was acknowledged.
@@ -121,6 +125,12 @@ impl WriteOutageTracker {
     fn on_invoke(&mut self, at: Time) {
         self.writes_in_flight += 1;
         self.current_started_at.get_or_insert(at);
+    }
+
+    /// Undoes the [`Self::on_invoke`] that has just happened.
+    fn forget_invocation(&mut self, at: Time) {
+        self.writes_in_flight -= 1;
+        self.current_started_at.take_if(|since| *since == at && self.writes_in_flight == 0);
     }
 
     fn on_return(&mut self, at: Time, acknowledged: bool) {
@@ -182,15 +192,20 @@ impl LatencyMetrics {
     }
 
     fn on_return(&mut self, at: Time, op: (usize, u64), outcome: OpOutcome) {
+        let is_timed = !std::mem::take(&mut self.is_next_return_untimed);
         let invoked = self.in_flight.remove(&op);
         if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
-            self.outage.on_return(at, outcome == OpOutcome::Ok);
+            if is_timed {
+                self.outage.on_return(at, outcome == OpOutcome::Ok);
+            } else {
+                self.outage.forget_invocation(at);
+            }
             self.writes_failed_or_unknown += u64::from(outcome != OpOutcome::Ok);
         }
         match outcome {
             OpOutcome::Ok => {
                 self.acked_ops += 1;
-                match invoked {
+                match invoked.filter(|_| is_timed) {
                     Some((Some(TimedOpKind::Write), invoked)) => {
                         self.write_latencies.push(at - invoked);
                         self.write_waits.record(invoked, at);
@@ -264,7 +279,7 @@ impl LatencyMetrics {
 }
 
 impl Check for LatencyMetrics {
-    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent);
+    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent, HistoryEvent);
 
     fn observe(
         &mut self,
@@ -282,6 +297,9 @@ impl Check for LatencyMetrics {
                 self.on_return(observed.at, (observed.host, *op), *end);
             }
             Some(_) => {}
+            None if let Some(event) = observed.get() => {
+                self.is_next_return_untimed = matches!(event, HistoryEvent::Reported { .. });
+            }
             None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
             None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
             None => {

@@ -41,6 +41,10 @@ impl NodeBytesWritten {
 }
 
 fn bytes_written_metrics(nodes: &[NodeBytesWritten]) -> Vec<Measure> {
+    // Only nodes that label their writes have layers. A program's are all of one class.
+    if nodes.iter().all(|node| node.wal == 0 && node.snapshot == 0) {
+        return Vec::new();
+    }
     let max_of = |of: fn(&NodeBytesWritten) -> u64| nodes.iter().map(of).max().unwrap_or(0);
     let mut out = vec![
         metric::bytes("wal_written_bytes", max_of(|w| w.wal)),

@@ -3,7 +3,8 @@
 //! A process's memory is its node's live allocations, uncollected garbage and runtime overhead. The
 //! maximum over all nodes is reported. Young-generation collections add to the pause time, but
 //! `collections` counts only full ones. Only allocations that a node declares are tracked, so real
-//! memory use is higher because of fragmentation and small allocations.
+//! memory use is higher because of fragmentation and small allocations. The metrics are absent for
+//! nodes that declare none, such as programs and tokio code.
 
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
@@ -54,6 +55,9 @@ impl Check for MemoryMetrics {
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
+        if !(0..view.node_count()).any(|host| view.declares_memory(host)) {
+            return Vec::new();
+        }
         let max = |of: &dyn Fn(usize) -> u64| (0..view.node_count()).map(of).max().unwrap_or(0);
         let clients = (view.node_count()..view.host_count())
             .map(|host| view.peak_memory_bytes(host))

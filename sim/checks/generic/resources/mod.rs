@@ -6,5 +6,6 @@ cfg_if! {
         mod layers;
         mod memory;
         mod tail_lost;
+        mod usage;
     }
 }

@@ -17,14 +17,15 @@ const CHECKS: &[&str] = &[
     "acked_durable", "assertion", "command_succeeds", "consistent", "final_command_succeeds",
     "goodput_back", "latency", "linearizable", "never_printed", "no_corruption_reported",
     "no_process_crash", "read_fresh", "reads_valid", "requests_succeed", "sanitizer", "service_recovers",
-    "tail_lost", "test_setup", "unanswered", "unchecked",
+    "tail_lost", "test_setup", "unanswered", "unchecked", "usage",
 ];
 
 #[rustfmt::skip]
 const METRICS: &[&str] = &[
-    "acks", "calls_unanswered", "device_syncs", "disk_used_max", "failures", "frame_bytes", "frames",
-    "goodput_calm", "goodput_end", "goodput_ratio", "lost_bytes", "no_ack_cut_off", "no_ack_max",
-    "nodes_excused", "nodes_refused", "read_p50", "read_p99", "reads_cut_off", "request_rate",
+    "acks", "calls_unanswered", "connections_max", "device_syncs", "disk_used_max", "failures",
+    "frame_bytes", "frames", "goodput_calm", "goodput_end", "goodput_ratio", "lost_bytes",
+    "no_ack_cut_off", "no_ack_max", "nodes_excused", "nodes_refused", "open_files_max", "read_p50",
+    "read_p99", "reads_cut_off", "request_rate",
     "tails_lost", "throughput", "unfinished", "unknowns", "write_max", "write_mean", "write_p50",
     "write_p99", "write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean",
     "write_slowdown", "writes_cut_off", "writes_failed",
