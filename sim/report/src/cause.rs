@@ -34,14 +34,9 @@ pub fn render_text(
     )
 }
 
-/// The section that `run --why` appends to a run's report.
-pub fn render_why_section(result: Option<&CauseSearchResult>, outcome: &Outcome) -> String {
-    match result {
-        Some(result) => {
-            format!("\nwhy\n{}", render_failure_rates(result, outcome, ColourMode::for_stdout()))
-        }
-        None => "\nwhy\n  no check was violated\n".to_string(),
-    }
+/// The section that `run --why` appends to a failed run's report.
+pub fn render_why_section(result: &CauseSearchResult, outcome: &Outcome) -> String {
+    format!("\nwhy\n{}", render_failure_rates(result, outcome, ColourMode::for_stdout()))
 }
 
 /// Renders the failure rate at each branch time, followed by the events in the deciding interval.

@@ -1,5 +1,5 @@
 //! The output of `diff`: the first entry that differs, and then, for each host, the last entries
-//! that both runs share and how each run continues.
+//! that both runs share and how each run continues. Of two seeds, also how their latencies differ.
 
 use kernel::diff::DiffResult;
 use kernel::digest::DigestEntry;
@@ -7,6 +7,8 @@ use kernel::trace_file::TraceLine;
 use kernel::verify::{DivergencePoint, HostDivergence};
 use serde::Serialize;
 
+use crate::run::labels::HostLabels;
+use crate::run::why::changes::{LatencyChange, compare, render_changes};
 use crate::table::{render_table, table_row};
 use crate::text::{format_thousands, format_virtual_time};
 
@@ -17,10 +19,23 @@ pub fn render_text([a, b]: [&str; 2], result: &DiffResult) -> String {
         None => format!("A  {a}\nB  {b}\n  identical: all {total_a} entries match\n"),
         Some(divergence_point) => {
             format!(
-                "A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}",
-                render_divergence(divergence_point)
+                "A  {a}, {total_a} entries\nB  {b}, {total_b} entries\n{}{}",
+                render_divergence(divergence_point),
+                render_share_changes(result)
             )
         }
+    }
+}
+
+fn share_changes(result: &DiffResult) -> Vec<LatencyChange> {
+    let labels = HostLabels::default();
+    result.breakdowns.as_ref().map_or(Vec::new(), |both| compare(both.each_ref(), &labels))
+}
+
+fn render_share_changes(result: &DiffResult) -> String {
+    match render_changes(&share_changes(result), ["A", "B"]).as_str() {
+        "" => String::new(),
+        table => format!("\n  what the latencies consist of, where that differs\n{table}"),
     }
 }
 
@@ -67,6 +82,7 @@ struct DiffJson<'a> {
     same: bool,
     first: Option<[Option<TraceLine>; 2]>,
     hosts: Option<Vec<HostDivergenceJson<'a>>>,
+    latencies: Vec<LatencyChange>,
 }
 
 #[derive(Serialize)]
@@ -95,6 +111,7 @@ pub fn render_json([a, b]: [&str; 2], result: &DiffResult) -> String {
         a,
         b,
         same: divergence_point.is_none(),
+        latencies: share_changes(result),
         first: divergence_point
             .map(|p| p.first.each_ref().map(|entry| entry.as_ref().map(TraceLine::from_entry))),
         hosts: divergence_point.map(|p| p.hosts.iter().map(host_divergence_json).collect()),

@@ -118,7 +118,9 @@ pub(crate) const HEADING_TERMS: &[GlossaryEntry] = &[
     // Runs.
     ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
     ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
-    ("timeline", "The most relevant events of the run, each with the state of every node after it."),
+        ("curves", "The series that matter most for the run, over its whole length; `run --series` draws all. Each column shows a peak, or the mean of a rate or a share of time. For the leader and the lease it shows the holder's number, or a dot for a gap. `!` marks the start of a fault."),
+    ("why", "The output of `run --why`. For a failed run, when the failure became inevitable. For any other, what the latency of operations consists of, which resource is saturated, and what delayed the heartbeat before an election."),
+("timeline", "The most relevant events of the run, each with the state of every node after it."),
     ("trace", "All recorded events of the run, each with the state of every node after it."),
     ("metrics", "Values measured during a run. The metrics that the scenario lists come first."),
     ("this run", "The metric's value in this run. If the scenario has a fix (`shows.cure`), the next column is the fix with the same seed."),
@@ -145,7 +147,10 @@ pub(crate) const HEADING_TERMS: &[GlossaryEntry] = &[
     ("p99", "The 99th percentile across seeds."),
     ("p999", "The 99.9th percentile across seeds."),
     ("max", "The maximum across seeds."),
-    ("nonzero seeds", "The number of seeds in which the count was at least 1."),
+        ("distribution", "A histogram of the metric across seeds, from its minimum to its maximum."),
+    ("min", "The minimum across seeds."),
+    ("worst seed", "The seed with the highest value of the metric, or the lowest if it measures useful work."),
+("nonzero seeds", "The number of seeds in which the count was at least 1."),
     ("saved plans", "Plans saved by `shrink --keep`. They are replayed before the sweep."),
     ("results", "The file with the sweep's results, one line per seed."),
     // Studies.

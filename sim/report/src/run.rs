@@ -2,6 +2,7 @@
 
 #[cfg(feature = "full")]
 pub mod breakpoint;
+pub(crate) mod curves;
 pub(crate) mod death;
 pub mod files;
 #[cfg(feature = "full")]
@@ -16,3 +17,4 @@ mod record;
 mod relevance;
 pub mod text;
 pub(crate) mod timeline;
+pub mod why;

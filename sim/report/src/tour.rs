@@ -1,5 +1,5 @@
-//! The output of `tour`: a table with each failure scenario above its fix, the timeline of the
-//! first failure, and the commands to try next. No scenario is hard-coded: the settings that a fix
+//! The output of `tour`: a table with each failure scenario above its fix, their curves, the timeline
+//! of the first failure, and the commands to try next. No scenario is hard-coded: the settings that a fix
 //! changes come from comparing both files, and every value is a metric of the runs.
 
 use host::text::shell_quote;
@@ -10,14 +10,16 @@ use kernel::scenario::sibling::{Difference, differences};
 use kernel::session::Session;
 use kernel::tour::{TourResult, TourStop};
 
+use crate::run::curves::{SparklineRun, choose_charts, render_sparklines};
 use crate::run::text::{RunReport, verdict_label};
 use crate::table::{render_table, truncate_line, wrap_text};
 
 /// The metrics in the table, if any run has them.
 const PREFERRED_METRICS: [&str; 5] =
     ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
+const CHARTS_PER_FAILURE: usize = 2;
 /// The maximum number of lines in the timeline.
-const TIMELINE_LINES_MAX: usize = 15;
+const TIMELINE_LINES_MAX: usize = 10;
 /// The maximum number of settings listed per row.
 const SETTINGS_PER_ROW_MAX: usize = 2;
 /// The width at which text wraps, in characters.
@@ -48,11 +50,29 @@ pub fn render_tour(session: &Session, result: &TourResult) -> String {
     let timeline = RunReport::new(session, &first.name, first, &stops[0].failing_run.outcome);
     let mut text = wrap_text(&about, 0, WRAP_WIDTH);
     text.push_str(&format!("\n{titles}\n{}", render_tour_table(stops, &columns)));
+    for (number, stop) in (1..).zip(stops) {
+        text.push_str(&format!("\nFailure {number}\n{}", render_curves(stop)));
+    }
     if let Some(timeline) = timeline.render_timeline(TIMELINE_LINES_MAX) {
         text.push_str(&format!("\nFailure 1 in detail\n{timeline}"));
     }
     text.push_str(&format!("\nNext\n{}", render_next_commands(session, stops, &columns, seed)));
     text
+}
+
+/// Draws the curves of a failure's symptoms, beside those of its fix.
+fn render_curves(stop: &TourStop) -> String {
+    let failure = &stop.failing_run;
+    let mut charts = choose_charts(&failure.scenario, &failure.series);
+    charts.truncate(CHARTS_PER_FAILURE);
+    let fix = stop.fixed_run.as_ref().map(|fix| ("fixed", fix));
+    let runs = std::iter::once(("reproduced", failure)).chain(fix);
+    let runs = runs.map(|(heading, run)| SparklineRun {
+        heading,
+        outcome: &run.outcome,
+        series: &run.series,
+    });
+    render_sparklines(&charts, &runs.collect::<Vec<_>>())
 }
 
 /// Returns the metrics for the table: those in `PREFERRED_METRICS` that some run has, or else the
@@ -146,7 +166,7 @@ fn render_next_commands(
     let program = session.registry.launch_command();
     let seeds = last.ci.seeds.min(20);
     let mut lines = vec![
-        (format!("run {} --seed {seed}", shell_quote(first)), "the full report of failure 1"),
+        (format!("run {} --seed {seed} --why", shell_quote(first)), "what causes failure 1"),
         (format!("explain {}", shell_quote(word)), what),
         (format!("sweep {} --seeds 0..{seeds}", shell_quote(&last.name)), "try more seeds"),
     ];

@@ -10,12 +10,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use seed::digest::DigestEntry;
-use seed::outcome::{Outcome, exit};
+use seed::internal::{TimeBreakdown, try_run};
+use seed::observe::RunObservers;
+use seed::outcome::{OutcomeWithEvidence, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
-use crate::internal::run_seed;
+use crate::internal::{idle_observer, run_seed};
 use crate::session::Session;
 use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
@@ -36,6 +38,9 @@ pub struct DiffResult {
     pub entry_counts: [u64; 2],
     /// Where the runs diverge; `None` if they are the same.
     pub divergence: Option<DivergencePoint>,
+    /// Where the time of each run went, if both are seeds and they diverge.
+    #[doc(hidden)]
+    pub breakdowns: Option<[TimeBreakdown; 2]>,
 }
 
 impl DiffResult {
@@ -47,24 +52,34 @@ impl DiffResult {
 
 /// Compares two runs.
 pub fn diff_runs(session: &Session, a: DiffSide, b: DiffSide) -> Result<DiffResult, Error> {
-    let window = match (a.run_untraced(session)?, b.run_untraced(session)?) {
-        (Some(a), Some(b)) => match compare(&RunFingerprint::from(&a), &RunFingerprint::from(&b)) {
-            Some(difference) => difference.window,
-            None => return Ok(DiffResult { entry_counts: [a.events, b.events], divergence: None }),
-        },
-        _ => 0..u64::MAX,
-    };
+    let mut window = 0..u64::MAX;
+    let mut breakdowns = None;
+    if let (Some(a), Some(b)) = (a.run_untraced(session)?, b.run_untraced(session)?) {
+        let [first, second] = [&a, &b].map(|run| RunFingerprint::from(&run.outcome));
+        let Some(difference) = compare(&first, &second) else {
+            let entry_counts = [a.outcome.events, b.outcome.events];
+            return Ok(DiffResult { entry_counts, divergence: None, breakdowns });
+        };
+        window = difference.window;
+        breakdowns = a.breakdown.zip(b.breakdown).map(Into::into);
+    }
     let (a, total_a) = a.digest_entries(session, window.clone())?;
     let (b, total_b) = b.digest_entries(session, window)?;
-    Ok(DiffResult { entry_counts: [total_a, total_b], divergence: find_divergence(&a, &b) })
+    Ok(DiffResult {
+        entry_counts: [total_a, total_b],
+        divergence: find_divergence(&a, &b),
+        breakdowns,
+    })
 }
 
 impl DiffSide {
     /// Runs the seed without recording entries. Returns `None` for a recorded run.
-    fn run_untraced(&self, session: &Session) -> Result<Option<Outcome>, Error> {
+    fn run_untraced(&self, session: &Session) -> Result<Option<OutcomeWithEvidence>, Error> {
         let DiffSide::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
-        run_seed(session, scenario, &options, "").map(Some)
+        let observers = RunObservers { observer: Some(idle_observer()), reached_ns: None };
+        let run = try_run(scenario, session.registry, &options, observers, None);
+        run.map(Some).map_err(|error| Error::of_run("", &error))
     }
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number

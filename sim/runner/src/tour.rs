@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use seed::history::Trace;
+use seed::internal::RunSeries;
 use seed::outcome::{Outcome, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -42,6 +43,9 @@ pub struct TourRun {
     pub scenario: Arc<Scenario>,
     /// The outcome of the run.
     pub outcome: Outcome,
+    /// Its series.
+    #[doc(hidden)]
+    pub series: RunSeries,
 }
 
 impl TourScenarios {
@@ -95,14 +99,18 @@ impl TourScenarios {
             let trace = if runs.is_empty() { first_trace } else { Trace::Off };
             runs.push((scenario, Options { trace, ..Options::seed(seed) }));
         }
-        let outcomes = parallel::run_scenarios_parallel(session, &runs, stop, progress)?;
+        let outcomes = parallel::run_scenarios_with_evidence(session, &runs, stop, progress)?;
         if outcomes.len() < runs.len() {
             return Ok(None);
         }
         let mut outcomes = outcomes.into_values();
-        let mut next = |scenario: &Arc<Scenario>| TourRun {
-            scenario: scenario.clone(),
-            outcome: outcomes.next().expect("one outcome per scenario"),
+        let mut next = |scenario: &Arc<Scenario>| {
+            let run = outcomes.next().expect("one outcome per scenario");
+            TourRun {
+                scenario: scenario.clone(),
+                outcome: run.outcome,
+                series: run.series.to_series(),
+            }
         };
         let stops = self.scenario_fix_pairs.iter().map(|(failure, fix)| TourStop {
             failing_run: next(failure),

@@ -20,7 +20,7 @@ use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_fin
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
-use kernel::internal::{run_seed_attached, with_sites};
+use kernel::internal::{idle_observer, run_seed_attached, with_sites};
 use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
@@ -33,8 +33,11 @@ use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
 use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
+use report::run::json::JsonExtras;
+use report::run::labels::HostLabels;
 use report::run::text::Diagnosis;
 use report::run::text::{MetricFilter, RunReport};
+use report::run::why::{Why, render_why_section};
 use report::terminal::{print_stderr, print_stdout};
 
 use super::cause;
@@ -92,9 +95,14 @@ pub struct RunArgs {
     /// Write a Perfetto trace with hosts, threads and a flow for each message.
     #[arg(long, value_name = "FILE")]
     pub perfetto: Option<PathBuf>,
-    /// If the run fails, find when the failure became inevitable, as `cause` does.
-    #[arg(long, conflicts_with = "format")]
+    /// Explain the run: where the time of its operations went, and what delayed the heartbeat before
+    /// an election; if it fails, when that became inevitable, as `cause` does.
+    #[arg(long)]
     pub why: bool,
+    /// Draw all curves of the run, such as latency, disk use and queues; with `--format json`, add
+    /// their values.
+    #[arg(long)]
+    pub series: bool,
     /// Do not also run the scenario's fix (`shows.cure`) for comparison.
     #[arg(long)]
     pub no_cure: bool,
@@ -135,7 +143,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         args.perfetto.as_deref(),
         args.keep_history.as_deref(),
     )?;
-    let mut run = run_with_breakpoint(args.break_on.as_ref(), files.observer(), |observer| {
+    // Only an observed run has critical paths and samples of real memory.
+    let observer = files.observer().or_else(|| (args.why || args.series).then(idle_observer));
+    let mut run = run_with_breakpoint(args.break_on.as_ref(), observer, |observer| {
         run_seed_with_debugging(session, &scenario, &options, observer, &debugging)
     })?;
     debugging.finish()?;
@@ -152,7 +162,13 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
-    let fix_run = fix.map(|fix| run_seed_with_progress(session, &fix, &base)).transpose()?;
+    let run_fix = |fix| {
+        let observer = args.why.then(idle_observer);
+        run_seed_with_debugging(session, &fix, &base, observer, &ProgramDebugging::default())
+    };
+    let fix_run = fix.map(run_fix).transpose()?;
+    let series = run.series.to_series();
+    let fix_series = fix_run.as_ref().map(|fix_run| fix_run.series.to_series());
     let is_aimed =
         options.plan.is_none() && args.changes.settings.iter().any(|(key, _)| key == AIM_KEY);
     if is_aimed
@@ -172,6 +188,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         kernel::trace_file::write_trace_file(path, &outcome.entries)?;
         print_stderr(&format!("trace saved to {}\n", path.display()));
     }
+    let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
+    let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
         override_args: args.changes.to_shell_arguments(),
         evidence: &run.evidence,
@@ -184,7 +202,12 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             OutputFormat::Json => None,
         },
         fix_outcome: fix_run.as_ref().map(|fix_run| &fix_run.outcome),
-        with_trace: matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full)),
+        series: Some(&series),
+        fix_series: fix_series.as_ref(),
+        breakdown: run.breakdown.as_ref(),
+        with_all_curves: args.series,
+        with_trace,
+        metric_filter: if is_brief { MetricFilter::OneScreen } else { MetricFilter::All },
         ..RunReport::new(session, &args.scenario, &scenario, outcome)
     };
     files.write_html_report(&page)?;
@@ -196,6 +219,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             &run,
             fix_run.as_ref(),
             replay.as_ref(),
+            JsonExtras { series: args.series, why: args.why },
         )),
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
@@ -208,14 +232,20 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     if let Some(warning) = replay.and_then(|replay| replay.not_reproduced_warning()) {
         print_stderr(&warning);
     }
-    if args.why {
+    if args.why && args.format == OutputFormat::Human {
         let options = Options { window: 0..0, ..options };
         let config = CauseSearchConfig::default();
         let interrupt = InterruptHandler::install()?;
         let result = cause::find_cause_with_progress(
             session, &scenario, &options, outcome, &config, &interrupt,
         )?;
-        print_stdout(&report::cause::render_why_section(result.as_ref(), outcome));
+        if let Some(result) = result {
+            print_stdout(&report::cause::render_why_section(&result, outcome));
+        } else if let Some(breakdown) = &run.breakdown {
+            let why =
+                Why { breakdown, series: &series, outcome, labels: &HostLabels::of(&scenario) };
+            print_stdout(&render_why_section(why, fix_run.as_ref()));
+        }
     }
     Ok(outcome.exit_code())
 }
@@ -230,6 +260,7 @@ pub fn run_and_render(
 ) -> Result<String, Error> {
     let (scenario, options, run) = load_and_run(session, name_or_path, overrides, seed)?;
     let findings = Findings::of(session, &scenario, &options, &run);
+    let series = run.series.to_series();
     let report = RunReport {
         override_args: overrides.to_shell_arguments(),
         evidence: &run.evidence,
@@ -237,6 +268,7 @@ pub fn run_and_render(
         detailed_trace: findings.detailed_trace.as_ref(),
         diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
         metric_filter: MetricFilter::Listed,
+        series: Some(&series),
         ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
     };
     Ok(report.render())

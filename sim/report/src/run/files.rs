@@ -68,7 +68,7 @@ impl<'a> RunOutputFiles<'a> {
     pub fn finish(&mut self, run: &mut OutcomeWithEvidence) -> Result<(), Error> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         let mut recorder = lock_ignoring_poison(recorder);
-        self.recording = recorder.finish(&run.outcome)?;
+        self.recording = recorder.finish(run)?;
         if let Some(path) = self.perfetto_path {
             print_stderr(&format!("Perfetto trace written to {}\n", path.display()));
         }

@@ -1,6 +1,8 @@
-//! The HTML report of one run: the verdict, the interactive diagram with the timeline and the
+//! The HTML report of one run: the verdict, the curves, the interactive diagram with the timeline and the
 //! programs' logs beside it, and below them the commands, the metrics and the terminal output. Everything except the
 //! recording has a fixed size limit; the recording is trimmed to the space that is left.
+
+mod curves;
 
 use kernel::evidence::ViolationOperation;
 use kernel::run::format_metric;
@@ -8,6 +10,7 @@ use serde::Serialize;
 
 use super::death;
 use super::labels::HostLabels;
+use super::why::Why;
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
@@ -31,15 +34,28 @@ const OUTPUT_CHARS_MAX: usize = 20_000;
 /// Renders the complete HTML document.
 pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -> String {
     let terminal_output = preformatted(&truncate_with_ellipsis(&report.render(), OUTPUT_CHARS_MAX));
-    let html_page = page_with_header(report)
-        .with_section("", Html::empty_div("picture"))
+    // A violation is found in the lanes, and anything else in the curves.
+    let mut diagrams = [Html::empty_div("plots"), Html::empty_div("picture")];
+    if report.outcome.class.is_some() {
+        diagrams.reverse();
+    }
+    let mut html_page = page_with_header(report).with_section("", diagrams.into_iter().collect());
+    if let Some((breakdown, series)) = report.breakdown.zip(report.series) {
+        let labels = &HostLabels::of(report.scenario);
+        let why = Why { breakdown, series, outcome: report.outcome, labels }.render();
+        let why = Html::element("div", "why", [preformatted(&why)]);
+        html_page = html_page.with_section(const { checked_glossary_term("why") }, why);
+    }
+    let html_page = html_page
         .with_section(const { checked_glossary_term("rerun") }, render_rerun_commands(report))
         .with_section(const { checked_glossary_term("metrics") }, render_metrics_table(report))
         .with_section(const { checked_glossary_term("terminal output") }, terminal_output)
         .with_json_data("run", &build_diagram_data(report))
+        .with_json_data("curves", &curves::build_curves_data(report))
         .with_style(include_str!("html/run.css"))
         .with_script(include_str!("html/run_model.js"))
         .with_script(include_str!("html/run_lanes.js"))
+        .with_script(include_str!("html/run_curves.js"))
         .with_script(include_str!("html/run_logs.js"))
         .with_script(include_str!("html/run.js"));
     let free_bytes = HTML_BYTES_MAX.saturating_sub(html_page.render().len());

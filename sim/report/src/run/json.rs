@@ -1,5 +1,6 @@
 //! A run as JSON. `sim/docs/output.md` describes every field.
 
+use kernel::internal::{Lapse, OperationShares, Quantity, RunSeries};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{OutcomeWithEvidence, exit};
 use kernel::replay::ReplayComparison;
@@ -7,12 +8,69 @@ use kernel::result::SeedResult;
 use kernel::scenario::Scenario;
 use serde::Serialize;
 
+use super::why::{ResourceUse, resource_use};
+
+/// The large fields that are included only on request.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct JsonExtras {
+    /// `--series`.
+    pub series: bool,
+    /// `--why`.
+    pub why: bool,
+}
+
+#[derive(Serialize)]
+struct SeriesJson<'a> {
+    bucket_ns: u64,
+    load_ns: [u64; 2],
+    elections_ns: &'a [u64],
+    curves: Vec<CurveJson<'a>>,
+}
+
+#[derive(Serialize)]
+struct CurveJson<'a> {
+    name: Quantity,
+    host: &'a str,
+    detail: &'a str,
+    unit: &'static str,
+    sampled: bool,
+    values: &'a [Option<f64>],
+}
+
+impl<'a> SeriesJson<'a> {
+    fn of(run: &'a RunSeries) -> SeriesJson<'a> {
+        let curves = run.series.iter().map(|series| CurveJson {
+            name: series.quantity,
+            host: &series.host,
+            detail: &series.detail,
+            unit: series.quantity.unit().as_str(),
+            sampled: series.quantity.is_sampled(),
+            values: &series.values,
+        });
+        SeriesJson {
+            bucket_ns: run.bucket_ns,
+            load_ns: [run.load_ns.start, run.load_ns.end],
+            elections_ns: &run.elections_ns,
+            curves: curves.collect(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct WhyJson<'a> {
+    operations: &'a [OperationShares],
+    resources: Vec<ResourceUse>,
+    lapses: &'a [Lapse],
+    omitted_lapses: u64,
+}
+
 /// The run as one line of JSON.
 pub fn render_json(
     scenario: &Scenario,
     run: &OutcomeWithEvidence,
     fix: Option<&OutcomeWithEvidence>,
     replay: Option<&ReplayComparison>,
+    extras: JsonExtras,
 ) -> String {
     #[derive(Serialize)]
     struct RunJson<'a> {
@@ -22,9 +80,26 @@ pub fn render_json(
         origin: Option<RunProvenance>,
         #[serde(skip_serializing_if = "Option::is_none")]
         replay: Option<&'a ReplayComparison>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        series: Option<SeriesJson<'a>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        why: Option<WhyJson<'a>>,
     }
     let mut result = SeedResult::of(run);
     result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
     let provenance = (result.exit_code() != exit::OK).then(|| RunProvenance::current(scenario));
-    kernel::json::to_json_line(&RunJson { result, origin: provenance, replay })
+    let series = &run.series.to_series();
+    let why = run.breakdown.as_ref().filter(|_| extras.why);
+    kernel::json::to_json_line(&RunJson {
+        result,
+        origin: provenance,
+        replay,
+        series: extras.series.then(|| SeriesJson::of(series)),
+        why: why.map(|breakdown| WhyJson {
+            operations: &breakdown.operations,
+            resources: resource_use(breakdown, series),
+            lapses: &breakdown.lapses,
+            omitted_lapses: breakdown.omitted_lapses,
+        }),
+    })
 }

@@ -10,7 +10,7 @@ mod spans;
 
 use kernel::Time;
 use kernel::observe::{ObservedActivity, Observer};
-use kernel::outcome::Outcome;
+use kernel::outcome::OutcomeWithEvidence;
 
 pub use history::JepsenHistory;
 pub use perfetto::PerfettoWriter;
@@ -42,10 +42,10 @@ impl RunRecorder {
     }
 
     /// Ends all open spans, completes the Perfetto trace, and returns the recording.
-    pub fn finish(&mut self, outcome: &Outcome) -> Result<Option<RunRecording>, Error> {
-        self.span_builder.end_all(outcome.virtual_ns);
+    pub fn finish(&mut self, run: &OutcomeWithEvidence) -> Result<Option<RunRecording>, Error> {
+        self.span_builder.end_all(run.outcome.virtual_ns);
         self.flush_spans();
-        self.perfetto.take().map(|perfetto| perfetto.finish(outcome)).transpose()?;
+        self.perfetto.take().map(|perfetto| perfetto.finish(run)).transpose()?;
         Ok(self.recording.take())
     }
 

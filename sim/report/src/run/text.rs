@@ -9,30 +9,32 @@ mod failure;
 mod footer;
 mod notes;
 mod output;
+mod overview;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::check::Measure;
 use kernel::claims::SimulatedQuantity;
 use kernel::draw::RandomStreams;
 use kernel::evidence::{CheckEvidence, NoteKind};
+use kernel::internal::{RunSeries, TimeBreakdown};
 use kernel::investigation::{DetailedTrace, NeededFaults};
-use kernel::outcome::{Outcome, RunTraceLine, SymptomResult, Verdict, Violation};
+use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 use kernel::plan::FiredFault;
 use kernel::registry::Registry;
 use kernel::result::reported_notes;
-use kernel::run::format_metric;
+
 use kernel::scenario::{Scenario, Symptom};
 
+use super::curves::symptom_metrics;
 use super::labels::HostLabels;
-use crate::glossary::{checked_glossary_term, require_defined_headings};
+
 use crate::html::VerdictSeverity;
 use crate::run::death;
 use crate::run::idle;
 use crate::run::timeline;
-use crate::table::{render_table, table_row, with_row_notes, wrap_first_line, wrap_text};
+use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
 use crate::text::{format_seconds, humanise_units};
 use host::text::shell_quote;
@@ -71,6 +73,14 @@ pub struct RunReport<'a> {
     pub detailed_trace: Option<&'a DetailedTrace>,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub fix_outcome: Option<&'a Outcome>,
+    /// The series of the run, and those of its fix.
+    pub series: Option<&'a RunSeries>,
+    /// See `series`.
+    pub fix_series: Option<&'a RunSeries>,
+    /// Where the time went, if the run was observed.
+    pub breakdown: Option<&'a TimeBreakdown>,
+    /// Whether to draw every curve, instead of those that matter most.
+    pub with_all_curves: bool,
     /// Whether to use colours.
     pub colour_mode: ColourMode,
     /// Whether to print the digest. Golden files mask it.
@@ -91,6 +101,8 @@ pub enum MetricFilter {
     All,
     /// Only the metrics that the scenario lists.
     Listed,
+    /// As many of those as let the report fit one screen. The plan and the timeline are cut too.
+    OneScreen,
 }
 
 /// Returns the metrics that a scenario lists: its columns, and those used by its symptoms and
@@ -146,6 +158,10 @@ impl<'a> RunReport<'a> {
             needed_faults: None,
             detailed_trace: None,
             fix_outcome: None,
+            series: None,
+            fix_series: None,
+            breakdown: None,
+            with_all_curves: false,
             colour_mode: ColourMode::for_stdout(),
             digest_visibility: DigestVisibility::Shown,
             with_trace: false,
@@ -160,23 +176,7 @@ impl<'a> RunReport<'a> {
         if let Some(violation) = self.deciding_violation() {
             return self.render_failure(violation, &notes);
         }
-        let mut parts = vec![self.render_header()];
-        parts.extend(notes::render_power_losses(&notes));
-        parts.extend(notes::render_crashes(&notes, true));
-        parts.extend(notes::render_blocked_threads(&notes, &HostLabels::of(self.scenario), true));
-        parts.extend(notes::render_remarks(&notes));
-        parts.extend(self.render_symptoms());
-        parts.extend(evidence::render_involved_ops(self.evidence, true));
-        parts.extend(self.render_fault_plan());
-        parts.extend(
-            self.render_timeline(timeline::TIMELINE_LINES_MAX)
-                .map(|story| story + &self.render_omitted_hint()),
-        );
-
-        parts.extend(notes::render_refusals(&notes));
-        parts.extend(self.render_metrics_table());
-        parts.push(self.render_footer());
-        parts.join("\n")
+        self.render_overview(&notes)
     }
 
     /// Renders the report, followed by the trace if `with_trace` is set.
@@ -279,33 +279,8 @@ impl<'a> RunReport<'a> {
         format!("{description}{}{also}{death}{diagnosis}", violation_message(v, 2))
     }
 
-    /// Returns the violation that a symptom expects, if it occurred.
-    fn symptom_violation(&self, seen: &SymptomResult) -> Option<&Violation> {
-        let mut symptoms = self.scenario.shows.iter().flat_map(|s| &s.symptoms);
-        let (_, symptom) = symptoms.find(|(text, _)| *text == seen.symptom)?;
-        let violations = &self.outcome.violations;
-        violations.iter().find(|v| *symptom == Symptom::Violates(v.check.clone()))
-    }
-
-    fn render_symptoms(&self) -> Option<String> {
-        let seen = &self.outcome.shown;
-        let mut rows = Vec::new();
-        for s in seen {
-            let holds = if s.holds {
-                self.colour_mode.warn("present")
-            } else {
-                self.colour_mode.dim("missing")
-            };
-            rows.push(table_row([&s.symptom, &s.value, &holds]));
-        }
-        let sentence =
-            |s| self.symptom_violation(s).map_or(String::new(), |v| violation_message(v, 6));
-        let text = with_row_notes(&render_table(rows, 4, None), seen.iter().map(sentence));
-        (!seen.is_empty())
-            .then(|| format!("  {}\n{text}", const { checked_glossary_term("symptoms") }))
-    }
-
-    fn render_fault_plan(&self) -> Option<String> {
+    /// Lists at most `rows_max` faults.
+    fn render_fault_plan(&self, rows_max: usize) -> Option<String> {
         let o = self.outcome;
         let planned: u64 = o.faults.iter().map(|f| f.drawn).sum();
         if planned == 0 {
@@ -313,7 +288,8 @@ impl<'a> RunReport<'a> {
         }
         let noun = if planned == 1 { "fault" } else { "faults" };
         let injected = o.fired.iter().enumerate().filter(|(_, f)| !f.hosts.is_empty());
-        let rows: Vec<Vec<String>> = injected.map(|(at, line)| self.fault_row(at, line)).collect();
+        let mut rows: Vec<Vec<String>> =
+            injected.map(|(at, line)| self.fault_row(at, line)).collect();
         // A fault that cannot apply has a row, but has not fired.
         let fired = o.faults.iter().map(|f| f.fired as usize).sum::<usize>();
         let inapplicable = rows.len().saturating_sub(fired);
@@ -321,6 +297,10 @@ impl<'a> RunReport<'a> {
         match o.idle.iter().filter(|idle| !idle.hosts.is_empty()).skip(inapplicable).count() {
             0 => {}
             ineffective => text.push_str(&format!(" ({ineffective} with no effect)")),
+        }
+        if rows.len() > rows_max {
+            rows.truncate(rows_max);
+            text.push_str(&format!("; the first {rows_max}:"));
         }
         text.push('\n');
         if let Some(idle) = idle::describe_unfired_faults(o) {
@@ -384,66 +364,11 @@ impl<'a> RunReport<'a> {
             let (events, selection) = self.relevant_events(violation, BTreeSet::new(), max_lines);
             (events.into(), selection)
         } else if self.scenario.shows.is_some() {
-            (trace.into(), timeline::select_around_election(trace, max_lines))
+            let metrics: Vec<&str> = symptom_metrics(self.scenario).collect();
+            (trace.into(), timeline::select_for_symptoms(trace, &metrics, max_lines))
         } else {
             (trace.into(), timeline::select_around_fault(trace, max_lines))
         }
-    }
-
-    /// Renders a hint about the events that the timeline omits.
-    fn render_omitted_hint(&self) -> String {
-        let shown = self.select_timeline_events(timeline::TIMELINE_LINES_MAX).1.event_indexes.len();
-        match self.outcome.trace.len() - shown {
-            omitted if omitted > 0 && !self.with_trace => {
-                let more = match self.digest_visibility {
-                    DigestVisibility::Masked if self.test_command.is_none() => "more events".into(),
-                    _ => host::human::count_with_noun(omitted, "more events"),
-                };
-                let hint = match self.test_command {
-                    Some(_) => "the HTML report has them",
-                    None => "use --trace short to see them",
-                };
-                let line = format!("... {more}; {hint}");
-                format!(
-                    "{:2$}{}\n",
-                    "",
-                    self.colour_mode.dim(&line),
-                    timeline::TIMELINE_LEGEND_INDENT
-                )
-            }
-            _ => String::new(),
-        }
-    }
-
-    /// Renders the metrics that the scenario lists and, if all were requested, the other nonzero
-    /// ones.
-    fn render_metrics_table(&self) -> Option<String> {
-        let o = self.outcome;
-        let listed = listed_metrics(self.scenario);
-        let first = listed.iter().filter_map(|name| o.measure(name));
-        let fix_metric = |name: &str| self.fix_outcome.and_then(|c| c.measure(name));
-        let zero = |m: &Measure| m.value == 0 && fix_metric(m.name).is_none_or(|c| c.value == 0);
-        let all = self.metric_filter == MetricFilter::All;
-        let rest = o.measures.iter().filter(|m| all && !listed.contains(&m.name) && !zero(m));
-        let mut rows = vec![table_row(const { require_defined_headings(["metrics", "this run"]) })];
-        if let Some(fix) = self.fix_outcome {
-            rows[0].push(fix.scenario.clone());
-        }
-        for m in first.chain(rest) {
-            let mut cells = table_row([m.name, &format_metric(m)]);
-            if self.fix_outcome.is_some() {
-                cells.push(fix_metric(m.name).map_or("-".to_string(), format_metric));
-            }
-            rows.push(cells);
-        }
-        if let Some(fix) = self.fix_outcome {
-            rows.push(table_row([
-                const { checked_glossary_term("verdict") },
-                &verdict_label(o.verdict),
-                &verdict_label(fix.verdict),
-            ]));
-        }
-        (rows.len() > 1).then(|| render_table(rows, 2, Some(1)))
     }
 
     /// The variables and settings that the seed picked for a program. Built-in nodes have too many.

@@ -1,8 +1,9 @@
 //! The timeline of a run: up to 20 relevant events, each with the state of every node at that time.
 //!
 //! For a failed run, `relevance` selects the events.
-//! For a scenario with `[shows]`, it centres on the first re-election, and for other runs
-//! on the first fault. If there is neither, it shows the first occurrences of each kind of event.
+//! For a scenario with `[shows]`, it centres on the first re-election or follows the symptom through
+//! the load, and for other runs it centres on the first fault. If there is none of these, it shows the
+//! first occurrences of each kind of event.
 //!
 //! Elections are detected from the nodes' state symbols, so this module is independent of node
 //! types. Repeated events are merged into one line. The final power loss is omitted, because every
@@ -11,8 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::EventWeight;
+use kernel::internal::Quantity;
 use kernel::outcome::RunTraceLine;
 
+use super::curves::quantity_of_metric;
 use super::labels::HostLabels;
 use crate::terminal::ColourMode;
 use crate::text::{format_virtual_time, humanise_units};
@@ -24,6 +27,10 @@ pub const TIMELINE_LINES_MAX: usize = 20;
 /// timeline centres.
 const LINES_BEFORE_ELECTION: usize = 9;
 const LINES_BEFORE_FAULT: usize = 5;
+/// The events of an election that say nothing about its cause.
+const ROUTINE_IN_ELECTIONS: [&str; 3] = ["follower", "follows", "pre_candidate"];
+/// The time after the first election that still counts as the start-up.
+const START_UP_NS: u64 = 100_000_000;
 /// With more nodes than this, each node's state column is one character wide.
 const WIDE_COLUMN_NODES_MAX: usize = 9;
 /// The maximum width of the event column. A longer event shifts its own state symbols instead of
@@ -46,10 +53,72 @@ pub struct TimelineSelection {
     pub highlighted: BTreeSet<usize>,
 }
 
-/// Selects up to `max_lines` events around the first re-election, or else the first fault.
-pub fn select_around_election(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
-    let anchor = first_reelection_anchor(trace).or_else(|| first_fault_anchor(trace));
-    select_around_anchor(trace, anchor, max_lines)
+/// Selects up to `max_lines` events for a run whose symptoms are the `metrics`: around the first
+/// re-election or fault, or else from the whole load, because the symptom builds up gradually.
+pub fn select_for_symptoms(
+    trace: &[RunTraceLine],
+    metrics: &[&str],
+    max_lines: usize,
+) -> TimelineSelection {
+    let is_about_leaders = |metric: &&str| {
+        matches!(quantity_of_metric(metric), Some(Quantity::Leader | Quantity::Lease))
+    };
+    let election = first_reelection_anchor(trace);
+    let fault = first_fault_anchor(trace);
+    if let Some((election, _)) = election.filter(|_| metrics.iter().any(is_about_leaders)) {
+        return select_election(trace_before_final_fault(trace), election, max_lines);
+    }
+    if metrics.is_empty() || fault.is_some() {
+        return select_around_anchor(trace, election.or(fault), max_lines);
+    }
+    let lines = select_across_load(trace_before_final_fault(trace), metrics, max_lines);
+    if lines.is_empty() {
+        return select_around_anchor(trace, election, max_lines);
+    }
+    highlight_faults_and_anchor(trace, lines, None)
+}
+
+/// Selects the events around the candidacy at `anchor`. What the followers do in an election gives
+/// way to the faults and the work that came before it.
+fn select_election(trace: &[RunTraceLine], anchor: usize, max_lines: usize) -> TimelineSelection {
+    let is_routine = |index: &usize| ROUTINE_IN_ELECTIONS.contains(&trace[*index].word);
+    let all: Vec<usize> = notable_events(trace).filter(|index| !is_routine(index)).collect();
+    let from = all.partition_point(|index| *index < anchor).saturating_sub(max_lines / 2);
+    let lines = all[from..].iter().copied().take(max_lines).collect();
+    highlight_faults_and_anchor(trace, lines, Some(anchor))
+}
+
+/// Selects evenly from the events after the start-up: those that a metric is named after, on one host,
+/// and the notable ones.
+fn select_across_load(trace: &[RunTraceLine], metrics: &[&str], max_lines: usize) -> Vec<usize> {
+    let load = trace.iter().position(|l| l.source == "phase" && l.word == "load").unwrap_or(0);
+    // A few events of the followers come after the first leader's.
+    let first_leader_at = trace.iter().find(|l| l.marks.contains(&'L')).map(|l| l.at + START_UP_NS);
+    let is_after_start_up =
+        |index: &usize| *index >= load && first_leader_at.is_none_or(|at| trace[*index].at > at);
+    let stems = metrics.iter().filter_map(|metric| match quantity_of_metric(metric) {
+        Some(Quantity::Heap) => Some("collected"),
+        _ => metric.split('_').next().map(|stem| stem.trim_end_matches('s')),
+    });
+    let stems: Vec<&str> = stems.collect();
+    let is_named = |index: &usize| stems.iter().any(|stem| trace[*index].word.starts_with(stem));
+    let mut named: Vec<usize> =
+        (0..trace.len()).filter(is_after_start_up).filter(is_named).collect();
+    let host = named.last().map(|index| &trace[*index].host);
+    named.retain(|index| Some(&trace[*index].host) == host);
+    let notable = notable_events(trace).filter(is_after_start_up);
+    let notable: Vec<usize> = notable.filter(|index| !is_named(index)).collect();
+    let named_count = named.len().min(max_lines - notable.len().min(max_lines / 3));
+    let mut lines: Vec<usize> =
+        spread(&named, named_count).chain(spread(&notable, max_lines - named_count)).collect();
+    lines.sort_unstable();
+    lines
+}
+
+/// Up to `count` of `all`, evenly spaced and with the last one.
+fn spread(all: &[usize], count: usize) -> impl Iterator<Item = usize> {
+    let count = count.min(all.len());
+    (1..=count).map(move |nth| all[nth * all.len() / count - 1])
 }
 
 /// Selects up to `max_lines` events around the first fault, or else the first re-election.
@@ -251,10 +320,13 @@ mod tests {
         trace.extend((2..40).map(|i| make_trace_line(i, "n1", "work", EventWeight::Story, "L.")));
         trace.push(make_trace_line(40, "n2", "candidate", EventWeight::Story, "LC"));
         trace.extend((41..60).map(|i| make_trace_line(i, "n2", "work", EventWeight::Story, "LC")));
-        let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
+        let selection = select_for_symptoms(&trace, &[], TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, (31..51).collect::<Vec<_>>());
         assert_eq!(selection.highlighted, BTreeSet::from([40]));
-        assert_eq!(select_around_election(&trace, 10).event_indexes, (36..46).collect::<Vec<_>>());
+        assert_eq!(
+            select_for_symptoms(&trace, &[], 10).event_indexes,
+            (36..46).collect::<Vec<_>>()
+        );
     }
 
     #[test]
@@ -278,7 +350,7 @@ mod tests {
         trace[27] = make_trace_line(27, "n1", "late", EventWeight::Story, "L.");
         trace[28] = make_trace_line(28, "n1", "late", EventWeight::Story, "L.");
         trace[29] = make_trace_line(29, "n1", "small", EventWeight::Detail, "L.");
-        let selection = select_around_election(&trace, 5);
+        let selection = select_for_symptoms(&trace, &[], 5);
         assert_eq!(
             selection,
             TimelineSelection {
@@ -287,7 +359,7 @@ mod tests {
             }
         );
         assert_eq!(
-            select_around_election(&[], TIMELINE_LINES_MAX).event_indexes,
+            select_for_symptoms(&[], &[], TIMELINE_LINES_MAX).event_indexes,
             Vec::<usize>::new()
         );
     }
@@ -297,7 +369,7 @@ mod tests {
         let mut trace = vec![make_trace_line(1, "n1", "work", EventWeight::Story, "L."); 5];
         trace.insert(2, make_trace_line(1, "n2", "small", EventWeight::Detail, "L."));
         trace.push(make_trace_line(2, "n1", "work", EventWeight::Story, "L."));
-        let selection = select_around_election(&trace, TIMELINE_LINES_MAX);
+        let selection = select_for_symptoms(&trace, &[], TIMELINE_LINES_MAX);
         assert_eq!(selection.event_indexes, [0, 6]);
         let text =
             render_labelled_timeline(&trace, &selection, &HostLabels::default(), ColourMode::Off);

@@ -2,6 +2,8 @@
 //! rerun and shrink it. Failed scenarios come first. The report is built from tallies, so a resumed
 //! or merged sweep gives the same report as an uninterrupted one.
 
+mod metrics;
+
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
@@ -78,6 +80,7 @@ impl SweepHtmlReport {
         } else {
             Html::element("details", "", [handle, terminal_output])
         });
+        content.extend(metrics::render_metrics(summary, self.scenario_count == 1));
         // A signal between two scenarios adds the earlier one a second time.
         self.sections.retain(|part| part.name != scenario.name);
         self.sections.push(ScenarioReportSection {

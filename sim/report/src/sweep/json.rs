@@ -91,6 +91,9 @@ struct MetricSummaryJson<'a> {
     p50: f64,
     max: f64,
     seeds_nonzero: Option<usize>,
+    min: f64,
+    p99: f64,
+    worst_seed: u64,
 }
 
 #[derive(Serialize)]
@@ -193,6 +196,9 @@ fn metric_json<'a>(tally: &'a SweepTally, name: &str) -> Option<MetricSummaryJso
         p50: spread.p50,
         max: spread.max,
         seeds_nonzero: spread.nonzero_seed_count,
+        min: spread.min,
+        p99: spread.p99,
+        worst_seed: spread.worst_seed,
     })
 }
 

@@ -112,12 +112,17 @@ impl SweepSummary<'_> {
 
     /// Returns the command line that applies the subcommand `verb` to the failed run.
     pub fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
+        let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
+        self.command_for_seed(verb, failed.seed) + &branch
+    }
+
+    /// Returns the command line that applies the subcommand `verb` to the run with this number.
+    pub(super) fn command_for_seed(&self, verb: &str, number: u64) -> String {
         let program = self.simulator_command;
         let scenario_arg = shell_quote(&self.run_spec.scenario);
-        let seed = self.tally.search.seed_argument(failed.seed);
-        let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
+        let seed = self.tally.search.seed_argument(number);
         format!(
-            "{program} {verb} {scenario_arg} --seed {seed}{}{branch}",
+            "{program} {verb} {scenario_arg} --seed {seed}{}",
             self.run_spec.overrides.to_shell_arguments()
         )
     }
@@ -319,17 +324,25 @@ impl SweepSummary<'_> {
 
     fn render_metrics(&self) -> String {
         let to_row = |name: &str| {
-            let MetricSummary { p50, max, unit, seed_count, nonzero_seed_count, .. } =
-                self.tally.metric_summary(name)?;
+            let MetricSummary {
+                p50, max, unit, seed_count, nonzero_seed_count, worst_seed, ..
+            } = self.tally.metric_summary(name)?;
             let seen = nonzero_seed_count.map_or(String::new(), |n| {
                 format!("{} of {}", format_thousands(n as u64), format_thousands(seed_count as u64))
             });
-            Some(table_row([name, &format_quantity(p50, unit), &format_quantity(max, unit), &seen]))
+            Some(table_row([
+                name,
+                &format_quantity(p50, unit),
+                &format_quantity(max, unit),
+                &seen,
+                &self.tally.search.label(worst_seed),
+            ]))
         };
         let rows: Vec<Vec<String>> =
             listed_metrics(&self.scenario).into_iter().filter_map(to_row).collect();
-        let headings =
-            const { require_defined_headings(["metrics", "p50", "max", "nonzero seeds"]) };
+        let headings = const {
+            require_defined_headings(["metrics", "p50", "max", "nonzero seeds", "worst seed"])
+        };
         render_number_table(headings, rows)
     }
 
@@ -514,7 +527,7 @@ impl SweepSummary<'_> {
 }
 
 /// Renders a table with names in its first column and numbers in the others, unless it has no rows.
-fn render_number_table(headings: [&str; 4], mut rows: Vec<Vec<String>>) -> String {
+fn render_number_table<const N: usize>(headings: [&str; N], mut rows: Vec<Vec<String>>) -> String {
     if rows.is_empty() {
         return String::new();
     }

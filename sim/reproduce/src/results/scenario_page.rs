@@ -49,13 +49,17 @@ pub(super) fn generate_scenario_page(
             .map_err(Error::invalid_data)
     };
     let mut examples = parallel_map(requests.len(), requests.len(), run).into_iter();
-    let OutcomeWithEvidence { outcome, evidence, .. } =
+    let OutcomeWithEvidence { outcome, evidence, series, .. } =
         examples.next().expect("the scenario has run")?;
-    let fix = examples.next().transpose()?.map(|fix| fix.outcome);
+    let series = series.to_series();
+    let fix = examples.next().transpose()?;
+    let fix_series = fix.as_ref().map(|fix| fix.series.to_series());
     session.check_metric_columns(scenario, &outcome)?;
     let report = RunReport {
         evidence: &evidence,
-        fix_outcome: fix.as_ref(),
+        fix_outcome: fix.as_ref().map(|fix| &fix.outcome),
+        series: Some(&series),
+        fix_series: fix_series.as_ref(),
         colour_mode: ColourMode::Off,
         digest_visibility: DigestVisibility::Masked,
         metric_filter: MetricFilter::Listed,

@@ -12,11 +12,11 @@
 //! checks compared nothing in any seed.
 
 mod failures;
+mod metrics;
 mod notes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::statistics::quantile;
 use host::unit::Ratio;
 use seed::evidence::{NoteKind, ViolationKind};
 use seed::internal::{Death, printed_pattern_in};
@@ -28,6 +28,8 @@ use super::known::{FailureKindKey, KnownFailures};
 use crate::error::worst_exit_code;
 use crate::result::{CheckedItemCount, SeedResult};
 use crate::search::SearchTally;
+use metrics::MetricSamples;
+pub use metrics::MetricSummary;
 pub use notes::RecurringNote;
 
 /// The maximum number of seeds listed as not showing the symptoms, or as inconclusive.
@@ -146,22 +148,6 @@ pub struct SometimesCounts {
 /// The totals for one kind of fault: faults planned, faults fired, and their effects.
 pub type FaultKindTotals = [u64; 3];
 
-/// A summary of one metric over the seeds.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub struct MetricSummary<'a> {
-    /// The median.
-    pub p50: f64,
-    /// The maximum.
-    pub max: f64,
-    /// The name of the unit in JSON output.
-    pub unit: &'a str,
-    /// The number of seeds that have the metric.
-    pub seed_count: usize,
-    /// For a count, the number of seeds in which it was at least 1. `None` for other units.
-    pub nonzero_seed_count: Option<usize>,
-}
-
 /// Seeds that neither passed nor failed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -270,7 +256,7 @@ pub struct SweepTally {
     recurring_notes: BTreeMap<(NoteKind, String), RecurringNote>,
     /// The number of shards of the sweep; 1 if it is not sharded.
     shard_count: u64,
-    metric_samples: BTreeMap<String, (String, Vec<f64>)>,
+    metric_samples: BTreeMap<String, MetricSamples>,
 }
 
 impl SweepTally {
@@ -342,8 +328,8 @@ impl SweepTally {
             sum.seed_count += u64::from(count > 0);
         }
         for (name, value) in &run.measures {
-            let first = || (run.units.get(name).cloned().unwrap_or_default(), Vec::new());
-            self.metric_samples.entry(name.clone()).or_insert_with(first).1.push(*value);
+            let first = || MetricSamples::new(run.units.get(name).cloned().unwrap_or_default());
+            self.metric_samples.entry(name.clone()).or_insert_with(first).add(*value, run.seed);
         }
     }
 
@@ -529,19 +515,7 @@ impl SweepTally {
 
     /// Summarises the metric `name` over all seeds.
     pub fn metric_summary(&self, name: &str) -> Option<MetricSummary<'_>> {
-        let (unit, values) = self.metric_samples.get(name)?;
-        let mut sorted = values.clone();
-        sorted.sort_by(f64::total_cmp);
-        let p50 = *quantile(&sorted, 500_000)?;
-        let nonzero = values.iter().filter(|v| **v >= 1.0).count();
-        let nonzero_seed_count = (unit == "count").then_some(nonzero);
-        Some(MetricSummary {
-            p50,
-            max: *sorted.last()?,
-            unit,
-            seed_count: values.len(),
-            nonzero_seed_count,
-        })
+        self.metric_samples.get(name)?.summarise(name)
     }
 }
 

@@ -196,9 +196,12 @@ impl Test {
         files.finish(&mut shown)?;
         shown.evidence.notes.clone_from(&plain.evidence.notes);
         let needed_faults = find_needed_faults(&self.session, scenario, options, &plain, &|| false);
+        let series = shown.series.to_series();
         let report = RunReport {
             needed_faults: needed_faults.as_ref(),
             evidence: &shown.evidence,
+            series: Some(&series),
+            breakdown: shown.breakdown.as_ref(),
             diagnosis: self.diagnose(run, &plain)?,
             digest_visibility: DigestVisibility::Masked,
             metric_filter: MetricFilter::Listed,

@@ -1,12 +1,13 @@
 // The view state of a run's report (visible range and selection) and its controls: pointer, keyboard, search,
 // and the lists beside the diagram. The URL fragment stores the range and selection, so links restore them.
-const { make, addKeys, run, lanes, logs } = window.sheet;
+const { make, addKeys, run, lanes, curves, logs } = window.sheet;
 const { hosts, things } = run;
 
 const SPAN_MIN_NS = 2e3;
 const LISTED_MAX = 100;
-/** The end of the time axis. It includes a margin, so that the last event is not on the edge. */
-const LAST_NS = run.end * 1.02;
+const LAST_NS = run.last;
+/** A click on a curve shows this many of its buckets in the lanes. */
+const CLICKED_BUCKETS = 4;
 
 const view = { from: 0, to: LAST_NS, chosen: null, pointed: null, related: [], found: [], shows: () => true };
 
@@ -40,6 +41,7 @@ function redraw() {
   cancelAnimationFrame(frame);
   frame = requestAnimationFrame(() => {
     lanes.draw(view);
+    curves.draw(view);
     logs.follow(view);
   });
   stretch.textContent = `${run.duration(view.to - view.from)} from ${run.instant(view.from)} s`;
@@ -71,6 +73,14 @@ function zoom(factor, point) {
   const share = point ?? (chosen >= 0 && chosen <= 1 ? chosen : 0.5);
   const length = Math.max(SPAN_MIN_NS, span() * factor);
   show(view.from + share * (span() - length), length);
+}
+
+/** Shows the part of the whole run that the pointer has been dragged across. */
+const showDragged = (began, is) => show(Math.min(began, is) * LAST_NS, Math.abs(is - began) * LAST_NS);
+
+function goTo(ns, length) {
+  show(ns - length / 2, length);
+  lanes.canvas.scrollIntoView({ block: "nearest" });
 }
 
 function fit(some) {
@@ -201,10 +211,14 @@ function nextFilter() {
 function hover(event) {
   const thing = event && lanes.thingAt(event.offsetX, event.offsetY);
   point(thing);
-  tip.hidden = !thing;
   lanes.canvas.style.cursor = thing ? "pointer" : "";
-  if (!thing) return;
-  tip.replaceChildren(...described(thing));
+  showTip(event, thing ? described(thing) : []);
+}
+
+function showTip(event, content) {
+  tip.hidden = !content.length;
+  if (tip.hidden) return;
+  tip.replaceChildren(...content);
   tip.style.left = `${Math.min(event.clientX + 14, innerWidth - tip.offsetWidth - 20)}px`;
   tip.style.top = `${Math.min(event.clientY + 18, innerHeight - tip.offsetHeight - 8)}px`;
 }
@@ -256,25 +270,30 @@ function build() {
     make("aside", {}, make("div", { class: "bar" }, heading, search), list, details), tip);
 }
 
-/** Restores the view from the URL fragment. Without one, shows the timeline and selects the violating event. */
+/** Restores the view from the URL fragment. Without one, goes to the violating event, or else shows the whole run. */
 function open() {
   const [, from, to, place] = /^#(\d+),(\d+),(\d*)$/.exec(location.hash) ?? [];
   const broke = run.violations[0];
   const culprit = run.story.findLast((thing) => thing.loud && thing.at === broke?.at);
   choose((from ? things[place] : (culprit ?? broke)) ?? null);
   if (from) show(Number(from), to - from);
-  else fit(run.suspects.length ? run.suspects : run.story);
+  else if (broke) fit(run.suspects.length ? run.suspects : run.story);
+  else showAll();
 }
 
 function recolour() {
   lanes.readColours();
+  curves.forgetColours();
   redraw();
 }
 
 build();
 listen(lanes.canvas, (e) => choose(lanes.thingAt(e.offsetX, e.offsetY)), (began, is, from) => show(from + (began - is) * span(), span()));
-listen(lanes.strip, (e) => show(lanes.share(e.offsetX) * run.end - span() / 2, span()),
-  (began, is) => show(Math.min(began, is) * run.end, Math.abs(is - began) * run.end));
+listen(lanes.strip, (e) => show(lanes.share(e.offsetX) * LAST_NS - span() / 2, span()), showDragged);
+curves.build({
+  listen: (canvas, bucketNs) => listen(canvas, (e) => goTo(lanes.share(e.offsetX) * LAST_NS, CLICKED_BUCKETS * bucketNs), showDragged),
+  tell: (event, lines) => showTip(event, lines.map(note)),
+});
 lanes.canvas.addEventListener("pointermove", (event) => hover(event.buttons ? null : event));
 lanes.canvas.addEventListener("pointerleave", () => hover(null));
 lanes.canvas.addEventListener("dblclick", fitChoice);

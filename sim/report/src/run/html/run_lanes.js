@@ -6,6 +6,8 @@ const { hosts, nodes, things } = run;
 // Layout sizes, in pixels.
 const LEFT = Math.min(180, Math.max(44, ...run.labels.slice(0, nodes).map((label) => 20 + 7 * label.length)));
 const [RIGHT, AXIS, FAULT_ROW, STRIP, BAND] = [12, 40, 19, 34, 18];
+/** The height of the band that marks where messages are omitted. */
+const OMITTED = 5;
 const FAULT_ROWS_MAX = 6;
 /** The length of an arrowhead, and the least distance between two that point at one lane from the same side. */
 const HEAD = 8;
@@ -37,21 +39,34 @@ const within = (px) => Math.max(LEFT, Math.min(width, px));
 const inView = (thing) => thing.until >= view.from && thing.at <= view.to;
 const visible = (kind) => (byKind[kind] ?? []).filter(inView);
 
+/** Returns the colour that a CSS variable has in the current scheme. */
+function colourOf(name) {
+  const sample = document.body.appendChild(make("span", { style: `color: var(--${name})` }));
+  const { color } = getComputedStyle(sample);
+  sample.remove();
+  return color;
+}
+
 function readColours() {
-  for (const name of COLOURS) {
-    const sample = document.body.appendChild(make("span", { style: `color: var(--${name})` }));
-    colours[name] = getComputedStyle(sample).color;
-    sample.remove();
-  }
+  for (const name of COLOURS) colours[name] = colourOf(name);
+}
+
+/** Clears a canvas, and returns its context in CSS pixels. */
+function penOf(on) {
+  [on.width, on.height] = [on.clientWidth * devicePixelRatio, on.clientHeight * devicePixelRatio];
+  const context = on.getContext("2d");
+  context.scale(devicePixelRatio, devicePixelRatio);
+  return Object.assign(context, { font: `11.5px ${getComputedStyle(on).fontFamily}`, textBaseline: "middle" });
 }
 
 function begin(on, shown) {
-  [view, width, height] = [shown, on.clientWidth, on.clientHeight];
-  [on.width, on.height] = [width * devicePixelRatio, height * devicePixelRatio];
-  pen = on.getContext("2d");
-  pen.scale(devicePixelRatio, devicePixelRatio);
-  pen.font = `11.5px ${getComputedStyle(on).fontFamily}`;
-  pen.textBaseline = "middle";
+  [view, width, height, pen] = [shown, on.clientWidth, on.clientHeight, penOf(on)];
+}
+
+/** Returns a round distance between the ticks of an axis that shows `ns` in `pixels`. */
+function tickStep(ns, pixels) {
+  const least = (ns / pixels) * 100;
+  return [1, 2, 5, 10].map((n) => n * 10 ** Math.floor(Math.log10(least))).find((n) => n >= least);
 }
 
 function ink(colour, alpha = 1, thickness = 1) {
@@ -121,15 +136,14 @@ function drawGround() {
   pen.beginPath();
   pen.rect(LEFT, 0, width, height);
   pen.clip();
-  const least = ((view.to - view.from) / width) * 100;
-  const step = [1, 2, 5, 10].map((n) => n * 10 ** Math.floor(Math.log10(least))).find((n) => n >= least);
+  const step = tickStep(view.to - view.from, width);
   const digits = Math.max(0, 9 - Math.floor(Math.log10(step)));
   for (let ns = Math.ceil(view.from / step) * step; ns <= view.to; ns += step) {
     ink("line", 0.7);
     line(x(ns), 4, x(ns), height);
     label([`${(ns / 1e9).toFixed(digits)} s`], x(ns) + 4, 11, width - x(ns) - 4, "soft");
   }
-  hatch(run.reels.detail.gaps, lanesTop, nodes * tall);
+  hatch(run.reels.detail.gaps, lanesTop + nodes * tall - OMITTED, OMITTED);
   hatch(run.reels.logs.gaps, height - 4, 4);
   hatch(run.reels.operations.gaps, height - clientsHeight, clientsHeight);
 }
@@ -208,6 +222,9 @@ function arrowhead({ thing, x1, y1, x2, y2 }) {
 
 function drawMessages() {
   const shown = visible("message").filter(view.shows);
+  // From afar, the few stretches whose messages are kept would look like bursts of traffic.
+  const omitted = run.reels.detail.gaps.reduce((sum, [from, to]) => sum + Math.max(0, Math.min(to, view.to) - Math.max(from, view.from)), 0);
+  if (omitted > (view.to - view.from) / 2 && shown.length > width) return;
   // Messages get fainter as their number grows. Only one is drawn per pixel.
   const faint = Math.max(0.07, Math.min(0.6, 5 / Math.sqrt(shown.length)));
   const drawn = new Set();
@@ -302,13 +319,13 @@ function drawFound(found, y, tall) {
 }
 
 function drawStrip(shown) {
-  begin(strip, { from: 0, to: run.end });
+  begin(strip, { from: 0, to: run.last });
   shapes = [];
   label(["all"], 10, STRIP / 2, LEFT, "soft");
   const tall = (STRIP - 10) / nodes;
   for (const role of visible("role")) bar(role, 7 + role.host * tall, tall * 0.85, roleColour(role));
   for (const fault of run.faults) bar(fault, 2, 3, "fault", 0.7);
-  hatch(run.reels.detail.gaps, 0, STRIP);
+  hatch(run.reels.detail.gaps, STRIP - OMITTED, OMITTED);
   for (const violation of run.violations) bar(violation, 0, STRIP, "bad");
   drawFound(shown.found, STRIP - 5, 5);
   const frame = [x(shown.from), 1, Math.max(2, within(x(shown.to)) - x(shown.from) - 1), STRIP - 2];
@@ -347,7 +364,7 @@ function thingAt(px, py) {
 }
 
 window.sheet.lanes = {
-  canvas, strip, heightMin, draw, readColours, thingAt,
+  LEFT, RIGHT, canvas, strip, heightMin, draw, readColours, colourOf, penOf, tickStep, thingAt,
   /** Converts a pixel offset to a position on the time axis, from 0 to 1. */
   share: (px) => (px - LEFT) / (canvas.clientWidth - LEFT - RIGHT),
 };

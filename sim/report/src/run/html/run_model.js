@@ -134,11 +134,13 @@ function leftOut() {
   const parts = Object.entries(NOUNS).flatMap(([name, noun]) => of(missing(reels[name]), reels[name].rows.length, noun));
   parts.push(...of(outline.faults_left_out, faults.length, "faults"));
   if (!parts.length) return "";
-  return `Omitted to limit the size of this file (hatched areas): ${parts.join(", ")}. Data near violations, faults `
+  return `Omitted to limit the size of this file (hatched): ${parts.join(", ")}. Data near violations, faults `
     + "and elections is kept. Use --perfetto for a complete trace.";
 }
 
 window.sheet.run = {
   STORY, hosts, labels, nodes, things, story, logs, faults, violations, suspects, hasRoles, reels, end: Math.max(outline.end, 1e3),
+  /** The end of the time axis. It includes a margin, so that the last event is not on the edge. */
+  last: Math.max(outline.end, 1e3) * 1.02,
   causes, effects, search, facts, leftOut, grouped, instant, duration,
 };

@@ -1,7 +1,7 @@
 //! Writes a run in the JSON trace event format, which Perfetto reads. Each host is a process, with
 //! a track per thread and tracks for its role, fsyncs and operations. A message is a flow from the
 //! sending thread to the reading thread. Phases, faults and violations belong to a separate
-//! process.
+//! process. The series are counter tracks, which are written at the end.
 //!
 //! The trace is complete, yet only in-flight messages are held in memory: events are streamed one
 //! per line, and the format allows any order. Each event is written whole and the closing bracket
@@ -14,11 +14,13 @@ use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
+use kernel::internal::RunSeries;
 use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
-use kernel::outcome::Outcome;
+use kernel::outcome::OutcomeWithEvidence;
 use serde::Serialize;
 
 use super::spans::{HostSpan, SpanKind, faults_with_end_times};
+use crate::run::curves::title_of;
 use crate::run::text::fault_table_cells;
 use kernel::error::Error;
 
@@ -70,8 +72,8 @@ struct PerfettoEvent<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     id2: Option<AsyncSliceId>,
     name: &'a str,
-    /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `M` for
-    /// metadata.
+    /// The phase: `X` for a complete slice, `b` and `e` for the ends of an overlapping one, `C` for a
+    /// counter, `M` for metadata.
     ph: &'a str,
     pid: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,6 +99,9 @@ enum PerfettoEventArgs<'a> {
     },
     Text {
         text: &'a str,
+    },
+    Counter {
+        value: f64,
     },
     Event {
         cause: String,
@@ -263,7 +268,32 @@ impl PerfettoWriter {
         self.write_slice((host_pid(to), thread), (at_ns, at_ns), event);
     }
 
-    pub(super) fn finish(mut self, outcome: &Outcome) -> Result<(), Error> {
+    /// Writes each series as a counter track of its host, with an event wherever its value changes.
+    fn write_counters(&mut self, run: &RunSeries) {
+        for series in &run.series {
+            let host = self.host_names.iter().position(|name| *name == series.host);
+            // The clients together, and hardware that hosts share, have no process of their own.
+            let (pid, owner) = host.map_or((SIMULATOR_PID, &*series.host), |it| (host_pid(it), ""));
+            let unit = format!("({})", series.quantity.unit().as_str());
+            let words = [owner, title_of(series.quantity), &series.detail, &unit];
+            let name =
+                words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+            let mut last = None;
+            for (index, value) in (0..).zip(&series.values) {
+                let value = value.unwrap_or(0.0);
+                if last.replace(value) != Some(value) {
+                    let ts = Some(ns_to_micros(index * run.bucket_ns));
+                    let event =
+                        PerfettoEvent::new("series", &name, PerfettoEventArgs::Counter { value });
+                    self.write_event(&PerfettoEvent { ph: "C", pid, ts, ..event });
+                }
+            }
+        }
+    }
+
+    pub(super) fn finish(mut self, run: &OutcomeWithEvidence) -> Result<(), Error> {
+        let outcome = &run.outcome;
+        self.write_counters(&run.series.to_series());
         for (fault, to_ns) in faults_with_end_times(outcome) {
             let args = PerfettoEventArgs::Fault {
                 hosts: fault.hosts.join(","),

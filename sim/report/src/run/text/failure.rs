@@ -17,7 +17,7 @@ use crate::table::render_table;
 use crate::text::truncate_with_ellipsis;
 
 /// The timeline gets the lines of the screen that the other parts leave.
-const SCREEN_LINES: usize = 40;
+pub(super) const SCREEN_LINES: usize = 40;
 const TIMELINE_LINES_MIN: usize = 6;
 /// Its heading, its legends and the empty line after it.
 const TIMELINE_FRAME_LINES: usize = 4;
@@ -46,11 +46,14 @@ impl RunReport<'_> {
             notes,
         );
         parts.extend(output::render_last_output(&self.outcome.trace, &quoted, &labels));
+        if self.with_trace || self.with_all_curves {
+            parts.extend(self.render_curves());
+        }
         if self.with_trace {
             parts.extend(notes::render_refusals(notes));
             parts.extend(self.render_symptoms());
-            parts.extend(self.render_fault_plan());
-            parts.extend(self.render_metrics_table());
+            parts.extend(self.render_fault_plan(usize::MAX));
+            parts.extend(self.render_metrics_table(usize::MAX));
         } else {
             let context = parts.concat();
             let suspects =

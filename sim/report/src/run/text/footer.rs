@@ -6,7 +6,7 @@ use kernel::origin::RunProvenance;
 use kernel::outcome::exit;
 use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
 
-use super::{DigestVisibility, RunReport, format_ppm_as_percent};
+use super::{DigestVisibility, MetricFilter, RunReport, format_ppm_as_percent};
 use crate::text::{format_seconds, format_thousands};
 
 impl RunReport<'_> {
@@ -16,7 +16,7 @@ impl RunReport<'_> {
         let sometimes: Vec<String> =
             o.sometimes.iter().map(|(name, count)| format!("{name} {count}")).collect();
         let is_brief = o.class.is_some() && !self.with_trace;
-        if !sometimes.is_empty() && !is_brief {
+        if !sometimes.is_empty() && !is_brief && self.metric_filter != MetricFilter::OneScreen {
             // The names of a program's assertions are sentences.
             let separator =
                 if sometimes.iter().any(|it| it.contains('"')) { "\n             " } else { ", " };
@@ -65,6 +65,8 @@ impl RunReport<'_> {
             command("rerun", "run", if is_brief { " --trace short" } else { " --trace full" });
         if self.outcome.class.is_some() {
             text += &command("shrink", "shrink", "");
+        } else if self.metric_filter == MetricFilter::OneScreen && self.breakdown.is_none() {
+            text += &command("why", "run", " --why");
         }
         if let Some(crash) = self.decisive_crash() {
             text += &command("debug", "run", &format!(" --gdb {}", crash.host));

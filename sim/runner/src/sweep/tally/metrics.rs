@@ -1,0 +1,104 @@
+//! How a metric is distributed over the seeds of a sweep.
+
+use host::statistics::quantile;
+
+const HISTOGRAM_BINS: usize = 24;
+/// A metric with one of these in its name counts useful work, so that its lowest value is the worst.
+const USEFUL_WORK: [&str; 10] = [
+    "throughput",
+    "goodput",
+    "_rate",
+    "acks",
+    "_acked",
+    "_loaded",
+    "_consumed",
+    "records_read",
+    "lease_reads",
+    "_speed_",
+];
+
+/// A summary of one metric over the seeds.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct MetricSummary<'a> {
+    /// The minimum.
+    pub min: f64,
+    /// The median.
+    pub p50: f64,
+    /// The 99th percentile.
+    pub p99: f64,
+    /// The maximum.
+    pub max: f64,
+    /// The name of the unit in JSON output.
+    pub unit: &'a str,
+    /// The number of seeds that have the metric.
+    pub seed_count: usize,
+    /// For a count, the number of seeds in which it was at least 1. `None` for other units.
+    pub nonzero_seed_count: Option<usize>,
+    /// The lowest seed among those with the highest value, or with the lowest value if the metric
+    /// counts useful work.
+    pub worst_seed: u64,
+    /// The number of seeds in each of some bins of equal width, from `min` to `max`.
+    pub histogram: Vec<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct MetricSamples {
+    unit: String,
+    /// With their seeds.
+    values: Vec<(f64, u64)>,
+}
+
+impl MetricSamples {
+    pub fn new(unit: String) -> MetricSamples {
+        MetricSamples { unit, values: Vec::new() }
+    }
+
+    pub fn add(&mut self, value: f64, seed: u64) {
+        self.values.push((value, seed));
+    }
+
+    pub fn summarise(&self, name: &str) -> Option<MetricSummary<'_>> {
+        let mut sorted = self.values.clone();
+        sorted.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
+        let at = |ppm| quantile(&sorted, ppm).map(|(value, _)| *value);
+        let [min, max] = [at(0)?, at(1_000_000)?];
+        let worst = if USEFUL_WORK.iter().any(|word| name.contains(word)) { min } else { max };
+        let mut histogram = vec![0; HISTOGRAM_BINS];
+        for (value, _) in &sorted {
+            // If all values are equal, the quotient is not a number and the bin is 0.
+            let bin = ((value - min) / (max - min) * HISTOGRAM_BINS as f64) as usize;
+            histogram[bin.min(HISTOGRAM_BINS - 1)] += 1;
+        }
+        let nonzero = sorted.iter().filter(|(value, _)| *value >= 1.0).count();
+        Some(MetricSummary {
+            min,
+            p50: at(500_000)?,
+            p99: at(990_000)?,
+            max,
+            unit: &self.unit,
+            seed_count: sorted.len(),
+            nonzero_seed_count: (self.unit == "count").then_some(nonzero),
+            worst_seed: sorted.iter().find(|(value, _)| *value == worst)?.1,
+            histogram,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn worst_seed_depends_on_the_metric_but_not_on_the_order_of_results() {
+        let mut samples = MetricSamples::new("ms".into());
+        for (value, seed) in [(9.0, 7), (1.0, 5), (9.0, 3), (2.0, 4), (1.0, 6)] {
+            samples.add(value, seed);
+        }
+        let latency = samples.summarise("write_p99").unwrap();
+        assert_eq!((latency.min, latency.p50, latency.max, latency.worst_seed), (1.0, 2.0, 9.0, 3));
+        assert_eq!([latency.histogram[0], latency.histogram[3], latency.histogram[23]], [2, 1, 2]);
+        assert_eq!(samples.summarise("throughput").unwrap().worst_seed, 5);
+        assert_eq!(samples.summarise("rows_unacked").unwrap().worst_seed, 3);
+    }
+}
