@@ -6,6 +6,7 @@ mod debugging;
 mod end_to_end;
 mod input;
 mod nodes;
+mod performance;
 mod plants;
 mod programs;
 mod project;

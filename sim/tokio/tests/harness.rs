@@ -19,6 +19,41 @@ fn fixture_passing() {
     server(Bug::None).client(client).run();
 }
 
+/// Each write sleeps for 20 ms and syncs `log`, while another task keeps syncing `stats`.
+#[test]
+#[ignore = "a fixture"]
+fn fixture_slow() {
+    use wavetank_tokio as tokio;
+    use wavetank_tokio::io::{AsyncReadExt, AsyncWriteExt};
+    async fn sleep_and_sync(millis: u64, path: &str) -> std::io::Result<()> {
+        tokio::time::sleep(ms(millis)).await;
+        let mut file = tokio::fs::File::create(path).await?;
+        file.write_all(b"x").await?;
+        file.sync_all().await
+    }
+    async fn serve() -> std::io::Result<()> {
+        tokio::spawn(async { while sleep_and_sync(3, "stats").await.is_ok() {} });
+        let (mut stream, _) = tokio::net::TcpListener::bind("0.0.0.0:7").await?.accept().await?;
+        while let Ok(byte) = stream.read_u8().await {
+            sleep_and_sync(20, "log").await?;
+            stream.write_u8(byte).await?;
+        }
+        std::future::pending().await
+    }
+    let sim = tokio::sim::Sim::new().host("server", |_| serve());
+    sim.script(|cluster| async move {
+        let mut stream = tokio::net::TcpStream::connect("server:7").await?;
+        for value in 0..30 {
+            let write = cluster.invoke_write("key", &value.to_string());
+            crate::support::ping(&mut stream).await?;
+            write.ok();
+        }
+        cluster.invoke_read("key").found(Some("29"));
+        Ok(())
+    })
+    .run();
+}
+
 #[test]
 #[ignore = "a fixture"]
 fn fixture_exiting() {
@@ -160,6 +195,18 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert_eq!(report(&replay(seed)), report(&output));
     assert_eq!(read("output  "), log);
     assert!(replay(plan).contains("power loss on n1"));
+}
+
+#[test]
+fn report_of_a_passing_seed_says_where_the_time_went() {
+    let (passed, output) = run("slow", "MADSIM_TEST_SEED=1");
+    assert!(passed && output.contains("write latency p99"), "{output}");
+    let report = std::fs::read_to_string(values(&output, "report  ")[0]).unwrap();
+    let why = report.split_once("write p50").unwrap().1.split_once("write slowest").unwrap().0;
+    let (percent, largest) = why.lines().nth(1).unwrap().trim().split_once("%  ").unwrap();
+    assert!(largest.starts_with("a timer on n1") && percent.parse::<u8>().unwrap() > 85, "{why}");
+    assert!(why.contains("fsync of data/log") && !why.contains("fsync of data/stats"), "{why}");
+    assert!(!report.contains("wal_bytes_max") && !report.contains("heap_max"));
 }
 
 #[test]
