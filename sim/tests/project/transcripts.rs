@@ -155,14 +155,15 @@ fn files_in_the_manual_are_accepted() {
     assert!(file_count >= 5, "{file_count} files");
 }
 
-/// The picture's comment has the command of the run that it shows, and its violation.
+/// The picture's comment has the command of the run that it shows, and its first symptom.
 #[test]
 fn readme_picture_shows_the_run_of_its_command() {
     let readme = fs::read_to_string(project_root().join("README.md")).unwrap();
     let line = readme.lines().find_map(|line| line.strip_suffix("# the run in the picture"));
     let command = line.and_then(|line| line.trim().strip_prefix(COMMAND_PREFIX)).unwrap();
-    let violation = &run_json(command)[0]["violations"][0]["text"];
-    let comment = format!("{command}; {}", violation.as_str().unwrap());
+    let command = command.split_once(" --report").unwrap().0;
+    let symptom = &run_json(command)[0]["shown"][0]["value"];
+    let comment = format!("{command}; {}", symptom.as_str().unwrap());
     let picture = fs::read(project_root().join("sim/docs/report.png")).unwrap();
     assert!(
         String::from_utf8_lossy(&picture).contains(&comment),
