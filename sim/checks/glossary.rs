@@ -213,7 +213,7 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     (
         "wal_bytes_max",
         "bytes",
-        "The peak size of the log files on one node, which are those in `wal/`."
+        "The peak size of the log files on one node, which are those in directories named `wal`."
     ),
     (
         "table_written_bytes",

@@ -113,9 +113,12 @@ fn a_known_failure_is_not_new() {
 fn the_tour_reproduces_and_fixes_each_failure() {
     let output = TestDir::new("end_to_end_tour").run_wavetank("tour");
     output.assert_exit_and_phrases(0, &[]);
+    let (table, curves) = output.raw_text.split_once("\nFailure 1\n").unwrap();
     for result in ["  reproduced  ", "  fixed  "] {
-        assert_eq!(output.raw_text.matches(result).count(), 3, "{}", output.raw_text);
+        assert_eq!(table.matches(result).count(), 3, "{table}");
     }
+    let sparklines = curves.lines().filter(|line| line.contains(['▁', '█']));
+    assert!(sparklines.count() >= 6, "{curves}");
 }
 
 #[test]

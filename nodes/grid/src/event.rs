@@ -173,7 +173,7 @@ host::events! {
             let GridEvent::LeaseHeld { partition, until_ns, .. } = self else { return None };
             // Counted from the top, so that they differ from the ids of Raft groups.
             let group = u32::MAX - partition;
-            Some(host::internal::LeaseChange { group, expiry: Some(host::Mono(*until_ns)) })
+            Some(host::internal::LeaseChange { group, expiry_ns: Some(*until_ns) })
         }
     }
 }

@@ -67,12 +67,12 @@ macro_rules! events {
                 }
 
                 fn lease_change(&self) -> Option<host::internal::LeaseChange> {
-                    let expiry = match self {
-                        RaftEvent::LeaseHeld { until_ns, .. } => Some(host::Mono(*until_ns)),
+                    let expiry_ns = match self {
+                        RaftEvent::LeaseHeld { until_ns, .. } => Some(*until_ns),
                         RaftEvent::LeaseEnded { .. } => None,
                         _ => return None,
                     };
-                    Some(host::internal::LeaseChange { group: self.group(), expiry })
+                    Some(host::internal::LeaseChange { group: self.group(), expiry_ns })
                 }
 
                 fn role(&self) -> Option<Role> {

@@ -1,5 +1,5 @@
 //! Metrics of a node's log files: their exact peak size and number, and how often a node truncated a
-//! torn tail at boot. They are absent unless some node has files in `wal/`.
+//! torn tail at boot. They are absent unless some node has files in a directory `wal`.
 
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};

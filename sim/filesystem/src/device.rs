@@ -73,6 +73,9 @@ pub trait Device: Send + Sync {
     /// Records that metadata has changed. This also works while the boot ends.
     fn on_metadata_change(&self, files: &SharedFileSystem);
 
+    /// Records that a deleted file has lost its last user. This also works while the boot ends.
+    fn on_file_freed(&self, files: &SharedFileSystem);
+
     /// Records a rename, for faults that wait for one.
     fn on_rename(&self);
 

@@ -44,8 +44,8 @@ pub enum Usage {
 pub struct LeaseChange {
     /// Tells apart the leases that a host may hold concurrently.
     pub group: u32,
-    /// When it expires on the host's clock, or `None` if the host has released it.
-    pub expiry: Option<crate::Mono>,
+    /// When it expires on the host's monotonic clock, or `None` if the host has released it.
+    pub expiry_ns: Option<u64>,
 }
 
 /// What a host does in a run of its own.

@@ -203,7 +203,7 @@ impl Boot {
             let ctx = Context { machine: machine.clone(), thread };
             let run_turn = || turn::run(&ctx, resume);
             causes::run_as(
-                ctx.thread.strand,
+                ctx.thread.strand.id(),
                 Some(&ctx.thread.name),
                 Resumption::Continues,
                 run_turn,

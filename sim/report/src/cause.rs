@@ -178,7 +178,7 @@ fn render_events_between(outcome: &Outcome, from: u64, to: u64, colour: ColourMo
 }
 
 #[derive(Serialize)]
-struct CauseReportJson<'a> {
+pub(crate) struct CauseReportJson<'a> {
     scenario: &'a str,
     seed: u64,
     check: &'a str,
@@ -199,6 +199,13 @@ struct BranchPointJson {
 
 /// The result as one line of JSON.
 pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
+    kernel::json::to_json_line(&to_json(result, outcome))
+}
+
+pub(crate) fn to_json<'a>(
+    result: &'a CauseSearchResult,
+    outcome: &'a Outcome,
+) -> CauseReportJson<'a> {
     let to_point = |point: &BranchPoint| {
         let (fraction, low, high) = point.failure_rate();
         BranchPointJson {
@@ -210,7 +217,7 @@ pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
         }
     };
     let points = &result.measured_instants;
-    kernel::json::to_json_line(&CauseReportJson {
+    CauseReportJson {
         scenario: &outcome.scenario,
         seed: outcome.seed,
         check: &result.violated_check,
@@ -218,7 +225,7 @@ pub fn render_json(result: &CauseSearchResult, outcome: &Outcome) -> String {
         ladder: points.iter().map(to_point).collect(),
         knee: knee(points).map(|(i, j)| [points[i].at, points[j].at]),
         complete: result.early_stop.is_none(),
-    })
+    }
 }
 
 #[cfg(test)]

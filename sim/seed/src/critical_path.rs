@@ -33,7 +33,7 @@ pub enum Wait {
     Computing,
     /// Work waits for a core.
     CoreQueue,
-    /// A sleep or a timeout. The subject is the task or thread that set it.
+    /// A sleep or a timeout. The subject is a program's syscall.
     Timer,
     /// A timer, while no node leads: a backoff, or the election timeout.
     NoLeader,
@@ -96,6 +96,8 @@ pub struct Share {
     pub wait: Wait,
     /// See [`Wait`]. It may be empty.
     pub subject: String,
+    /// The thread that computes, or the task or thread that has set the timer. Otherwise empty.
+    pub thread: String,
     /// Set if the wait is that of other work, behind which the request is queued.
     pub queue: Option<Queue>,
     /// The hosts or links, with their fractions of this share, the largest first.

@@ -18,6 +18,7 @@ use crate::Time;
 use crate::check::{
     Check, CheckView, ExcusedViolations, Finding, Measure, ObservedEvent, PropertyKind,
 };
+use crate::command_runs::CommandRuns;
 use crate::event::{ClientEvent, KernelEvent, OpOutcome};
 use crate::evidence::ViolationKind;
 use crate::internal::ServiceEvent;
@@ -199,6 +200,7 @@ pub struct History {
     /// The writes that have been invoked, if the first acknowledgement of one ends the run.
     pub(crate) awaited_writes: Option<BTreeSet<ClientOpId>>,
     pub(crate) idle_meter: IdleMeter,
+    command_runs: CommandRuns,
     pub(crate) metrics: Vec<Measure>,
     /// Follows the events rather than the world, so that a fault's own trace line still shows the
     /// role of the host that it hit.
@@ -258,7 +260,6 @@ impl History {
         let subscribers =
             find_subscribers(&mut self.subscribers, &self.active_checks, (event, event_name));
         if self.subscribers[subscribers].is_builtin {
-            recording::record_for_reports(world, host, event);
             self.track_builtin_event(world, host, event);
         }
         if self.triggers_armed && self.may_trigger(subscribers) {
@@ -311,6 +312,9 @@ impl History {
 
     fn track_builtin_event(&mut self, world: &mut World, host: usize, event: &dyn Event) {
         let any: &dyn std::any::Any = event;
+        let is_redundant =
+            any.downcast_ref().is_some_and(|event| self.command_runs.is_redundant(host, event));
+        recording::record_for_reports(world, host, event, is_redundant);
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpOutcome::Ok, client, op, .. })
                 if !self.in_prepare_phase =>
@@ -319,7 +323,7 @@ impl History {
                     world.env.termination.request_stop();
                 }
                 self.acked_op_count += 1;
-                if self.triggers_armed {
+                if self.triggers_armed && !is_redundant {
                     self.idle_meter.on_acknowledgement(world.now());
                 }
             }

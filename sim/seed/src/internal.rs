@@ -7,6 +7,7 @@ use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
+pub use crate::command_runs::CommandRuns;
 pub use crate::critical_path::{
     BusyThread, Lapse, LapseKind, OperationShares, Place, Queue, Share, Shares, TimeBreakdown, Wait,
 };

@@ -53,6 +53,7 @@ pub mod branch;
 mod cancellation;
 pub mod check;
 pub mod claims;
+mod command_runs;
 #[cfg(not(without_compat))]
 mod compat;
 mod condition;

@@ -87,7 +87,8 @@ fn pages_are_written_twice_and_the_compressed_log_is_small() {
     // 100 values of 1 MB take 123 pages each. The journal is emptied after every ninth value.
     let pages = |n: f64| n * 123.0 * 8192.0;
     assert_eq!(metric(&run, "table_written_bytes"), pages(100.0 + 99.0));
-    assert_eq!(metric(&run, "table_bytes_max"), pages(100.0));
+    // The peak is at value 99, just before the journal of nine values is emptied.
+    assert_eq!(metric(&run, "table_bytes_max"), pages(99.0 + 9.0));
     assert!(metric(&run, "disk_used_max") < pages(110.0));
     assert!(metric(&run, "wal_written_bytes") < 2e6);
 }

@@ -17,7 +17,7 @@ fn cost_of(share: &Value) -> &'static str {
         ("computing", "parse") => "parse_us",
         ("computing", "reindex") => "reindex_us",
         ("computing", "index") => "index_us",
-        ("timer", "commit") => "commit_us",
+        ("timer", _) if share["thread"] == "commit" => "commit_us",
         ("fsync", "log") => "fsync_us",
         ("network", _) => "link_us",
         ("bandwidth", _) => "replicate_kb",
@@ -45,7 +45,8 @@ fn slow_fsync_is_that_of_the_log() {
 
 #[test]
 fn work_for_the_request_is_computing() {
-    assert_eq!(bottleneck("parse_us", 3_000, "n1")["queue"], Value::Null);
+    let share = bottleneck("parse_us", 3_000, "n1");
+    assert!(share["thread"] == "front" && share["queue"].is_null(), "{share}");
 }
 
 #[test]

@@ -36,6 +36,23 @@ fn series_agree_with_the_metrics_and_change_nothing() {
 }
 
 #[test]
+fn logs_in_subdirectories_are_measured() {
+    let metrics = &run_scenario("sim/tests/scenarios/grid.toml --set duration=3s")["measures"];
+    assert!(metrics["wal_segments_max"].as_f64() > Some(1.0), "{metrics}");
+    assert!(metrics["wal_bytes_max"].as_f64() > Some(1e5), "{metrics}");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn json_of_a_failure_has_its_cause() {
+    let seed = crate::seeds::recorded_seed("forgotten_vote");
+    let run = run_scenario(&format!(
+        "swarm --seed {seed} --plant vote_before_fsync --mute fsync_before_use --why"
+    ));
+    assert_eq!(run["why"]["cause"]["check"], "one_vote_per_term");
+}
+
+#[test]
 fn longer_run_has_wider_buckets_and_no_more_of_them() {
     let buckets = |seconds: u32| {
         let run = run_scenario(&format!(
@@ -74,7 +91,7 @@ fn printed_shares_add_up() {
     let percents: Vec<Option<u32>> = why.lines().map(percent).collect();
     let blocks = percents.split(Option::is_none).filter(|block| !block.is_empty());
     let sums: Vec<u32> = blocks.map(|block| block.iter().flatten().sum()).collect();
-    assert_eq!(sums, [100, 100], "{why}");
+    assert!(sums.len() >= 2 && sums.iter().all(|sum| *sum == 100), "{why}");
     assert!(why.lines().nth(1).unwrap().contains("%  fsync of wal/*"), "{why}");
 }
 

@@ -4,6 +4,7 @@ mod bottlenecks;
 mod curves;
 mod elections;
 mod experiment;
+mod habits;
 mod ledger;
 mod programs;
 

@@ -50,6 +50,43 @@ fn symptom_cannot_hold_by_a_metric_that_is_absent() {
     assert!(output.collapsed_text.contains("only the metrics that apply to its node"));
 }
 
+#[test]
+fn deleted_file_has_its_own_curve_only_while_it_is_open() {
+    let deleted = |name, script: &str| {
+        let dir = TestDir::new(&format!("deleted_{name}"));
+        let program = format!("sh -c 'head -c 8192 /dev/zero >a; {script}; exec sleep 100'");
+        dir.write_file("s.toml", &idle_scenario(&program, ""));
+        let run = dir.run_json("run s.toml --series --format json").remove(0);
+        assert_eq!(curve(&run, "file_bytes", "data/a").last(), Some(&0.0));
+        let has_curve = run["series"].to_string().contains("(deleted but open)");
+        has_curve.then(|| peak(&curve(&run, "file_bytes", "(deleted but open)")))
+    };
+    assert_eq!(deleted("closed", "cp a b; mv b a; rm a"), None);
+    assert_eq!(deleted("open", "exec 3<a; rm a; sleep 0.1; echo >b"), Some(8_192.0));
+}
+
+/// The client always exits with 0. From its 20th run on, every second write fails.
+#[test]
+fn runs_of_a_client_that_prints_operations_are_not_acknowledgements() {
+    let client = r#"log() { echo '{"type": "'$1'", "process": 0, "f": "write", "key": "k", "value": 1}'; }
+        log invoke; sleep 0.01
+        if [ $WAVETANK_RUN -lt 20 ] || [ $((WAVETANK_RUN % 2)) = 0 ]; then log ok; else log fail; fi"#;
+    let scenario = "title = 't'\nprofile = 'ssd_lan'\nduration = '400ms'\nrecovery = '600ms'\n\
+        duration_jitter = '0%'\n[cluster]\nhosts = 1\nprogram = 'sleep 100'\n[[workload]]\n\
+        kind = 'program'\nrun = 'sh {here}/client.sh'\ncount = 1000\nthink = '0ms'\n\
+        [[fault]]\nkind = 'pause'\nwhen = '210ms'\nlasts = '10ms'\n\
+        [check]\nalways = []\neventually = ['goodput_back(65%)']\nfinal_fault = 'none'\n";
+    let dir = TestDir::new("runs_are_not_acks");
+    dir.write_file("client.sh", client).write_file("s.toml", scenario);
+    let run = dir.run_json("run s.toml --series --format json").remove(0);
+    assert_eq!(run["violations"][0]["check"], "goodput_back", "{run}");
+    let metric = |name: &str| run["measures"][name].as_f64().unwrap();
+    assert!((19.0..=21.0).contains(&(metric("acks") - metric("failures"))), "{}", run["measures"]);
+    let bucket_s = run["series"]["bucket_ns"].as_f64().unwrap() / 1e9;
+    let acknowledged = curve(&run, "throughput", "").iter().sum::<f64>() * bucket_s;
+    assert_eq!(acknowledged.round(), metric("acks"));
+}
+
 fn run(costs: &Costs) -> Value {
     let arguments: String = costs.iter().map(|(name, value)| format!(" {name}={value}")).collect();
     let scenario = format!(
@@ -82,7 +119,7 @@ fn bottleneck(cost: &'static str, value: u64) -> Value {
 #[test]
 #[ignore = "slow tier"]
 fn sleep_in_another_service_is_a_timer_of_its_host() {
-    assert_eq!(bottleneck("approve_us", 4_000)["subject"], "python3 in clock_nanosleep");
+    assert_eq!(bottleneck("approve_us", 4_000)["subject"], "clock_nanosleep");
 }
 
 #[test]

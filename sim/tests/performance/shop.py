@@ -6,13 +6,14 @@ import socket
 import sys
 import threading
 import time
+from collections.abc import Callable
 
 COSTS = {name: int(value) for name, value in (word.split("=") for word in sys.argv[1:])}
 lock = threading.Lock()
-values = {}
+values: dict[bytes, bytes] = {}
 
 
-def accept(port, serve):
+def accept(port: int, serve: Callable[[socket.socket], None]) -> None:
     listener = socket.create_server(("", port))
     while True:
         connection, _ = listener.accept()
@@ -20,13 +21,13 @@ def accept(port, serve):
         threading.Thread(target=serve, args=(connection,)).start()
 
 
-def approve(connection):
+def approve(connection: socket.socket) -> None:
     while connection.recv(1):
         time.sleep(COSTS["approve_us"] / 1e6)
         connection.sendall(b"y")
 
 
-def checkpoint():
+def checkpoint() -> None:
     table = os.open("table", os.O_CREAT | os.O_WRONLY)
     pauses = random.Random(1)
     while True:
@@ -37,7 +38,7 @@ def checkpoint():
                 os.fsync(table)
 
 
-def serve(connection):
+def serve(connection: socket.socket) -> None:
     requests = connection.makefile("rb")
     approver = socket.create_connection(("n2", 8001))
     journal = os.open("journal", os.O_CREAT | os.O_WRONLY)

@@ -16,6 +16,7 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, Measure, ObservedEvent, PhaseTimes};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::evidence::CheckEvidence;
+use seed::internal::CommandRuns;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;
@@ -57,6 +58,7 @@ struct GoodputRecovery {
     last_failure_at: Option<Time>,
     /// The number of requests without a response.
     open_request_count: u64,
+    command_runs: CommandRuns,
 }
 
 /// The two rates to compare, in thousandths of acknowledgements per second.
@@ -83,7 +85,8 @@ impl GoodputRecovery {
             }
             _ => {}
         }
-        if let Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) = observed.get() {
+        let event = observed.get().filter(|it| !self.command_runs.is_redundant(observed.host, it));
+        if let Some(ClientEvent::Returned { end: OpOutcome::Ok, .. }) = event {
             self.baseline_acks += u64::from(self.first_fault_at.is_none() && !healed);
             if healed {
                 self.ack_times_after_heal.push(observed.at);

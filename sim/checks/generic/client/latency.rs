@@ -8,7 +8,8 @@
 //! quarters in order of acknowledgement, and the mean of each is reported. An operation without an
 //! outcome counts only in `unfinished`, and the read-back is not counted at all. Write or read
 //! quantiles require at least one acknowledged write or read, and quarters require four writes. An
-//! operation that a client prints only when it completes has no latency.
+//! operation that a client prints only when it completes has no latency. A run of a client's command
+//! counts as an operation only if the client prints none, or if it fails without saying so.
 //!
 //! `no_ack_max` is the longest outage as users see it: the longest time in which writes were
 //! requested and none was acknowledged. It runs from the first request after the previous
@@ -26,7 +27,7 @@ use events::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::internal::OperationClass;
+use seed::internal::{CommandRuns, OperationClass};
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
@@ -91,6 +92,7 @@ struct LatencyMetrics {
     /// Whether the operation that returns next was printed only at its completion, so that it seems to
     /// take no time.
     is_next_return_untimed: bool,
+    command_runs: CommandRuns,
 }
 
 /// Tracks the longest period in which writes were requested and none was acknowledged.
@@ -239,11 +241,14 @@ impl LatencyMetrics {
         for (name, count) in [("throughput", self.acked_ops), ("request_rate", completed)] {
             out.push(metric::rate(name, milli_rate_per_second(count, duration)));
         }
+        let unfinished = self.in_flight.keys();
+        let unfinished =
+            unfinished.filter(|(host, op)| !self.command_runs.is_printing_run(*host, *op));
         out.extend([
             metric::count("acks", self.acked_ops),
             metric::count("failures", self.failures),
             metric::count("unknowns", self.unknown_outcomes),
-            metric::count("unfinished", self.in_flight.len() as u64),
+            metric::count("unfinished", unfinished.count() as u64),
             metric::count("writes_failed", self.writes_failed_or_unknown),
         ]);
         let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
@@ -286,7 +291,13 @@ impl Check for LatencyMetrics {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        match observed.get() {
+        let event = observed.get();
+        let is_redundant =
+            event.is_some_and(|it| self.command_runs.is_redundant(observed.host, it));
+        match event {
+            Some(ClientEvent::Returned { op, .. }) if is_redundant => {
+                self.in_flight.remove(&(observed.host, *op));
+            }
             Some(ClientEvent::Invoked { op, kind, value, .. }) => {
                 if *kind == "produce" {
                     self.outage.on_records_dequeued(*value);

@@ -55,9 +55,6 @@ impl Check for MemoryMetrics {
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {
-        if !(0..view.node_count()).any(|host| view.declares_memory(host)) {
-            return Vec::new();
-        }
         let max = |of: &dyn Fn(usize) -> u64| (0..view.node_count()).map(of).max().unwrap_or(0);
         let clients = (view.node_count()..view.host_count())
             .map(|host| view.peak_memory_bytes(host))
@@ -72,6 +69,7 @@ impl Check for MemoryMetrics {
             metric::count("oom_kills", self.oom_kills),
             metric::bytes("allocated_bytes", max(&|host| view.total_allocated_bytes(host))),
         ];
+        out.retain(|_| (0..view.node_count()).any(|host| view.declares_memory(host)));
         out.extend((clients > 0).then(|| metric::bytes("client_heap_max", clients)));
         out
     }

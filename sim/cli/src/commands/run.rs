@@ -213,14 +213,23 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     files.write_html_report(&page)?;
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
     let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
+    let find_cause = || {
+        let options = Options { window: 0..0, ..options.clone() };
+        let (config, interrupt) = (CauseSearchConfig::default(), InterruptHandler::install()?);
+        cause::find_cause_with_progress(session, &scenario, &options, outcome, &config, &interrupt)
+    };
     match args.format {
-        OutputFormat::Json => print_stdout(&report::run::json::render_json(
-            &scenario,
-            &run,
-            fix_run.as_ref(),
-            replay.as_ref(),
-            JsonExtras { series: args.series, why: args.why },
-        )),
+        OutputFormat::Json => {
+            let cause = if args.why { find_cause()? } else { None };
+            let extras = JsonExtras {
+                series: &series,
+                with_series: args.series,
+                with_why: args.why,
+                cause: cause.as_ref(),
+            };
+            let (fix, replay) = (fix_run.as_ref(), replay.as_ref());
+            print_stdout(&report::run::json::render_json(&scenario, &run, fix, replay, extras));
+        }
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
@@ -233,13 +242,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         print_stderr(&warning);
     }
     if args.why && args.format == OutputFormat::Human {
-        let options = Options { window: 0..0, ..options };
-        let config = CauseSearchConfig::default();
-        let interrupt = InterruptHandler::install()?;
-        let result = cause::find_cause_with_progress(
-            session, &scenario, &options, outcome, &config, &interrupt,
-        )?;
-        if let Some(result) = result {
+        if let Some(result) = find_cause()? {
             print_stdout(&report::cause::render_why_section(&result, outcome));
         } else if let Some(breakdown) = &run.breakdown {
             let why =

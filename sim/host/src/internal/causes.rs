@@ -16,8 +16,25 @@ impl Cause {
 }
 
 /// A sequential flow of control: a task, a program's thread, or a job of its kernel.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Strand(pub usize);
+
+/// Ends its strand when it is dropped.
+#[derive(Debug)]
+pub struct OwnedStrand(Strand);
+
+impl OwnedStrand {
+    /// The strand itself.
+    pub fn id(&self) -> Strand {
+        self.0
+    }
+}
+
+impl Drop for OwnedStrand {
+    fn drop(&mut self) {
+        TRACER.get().inspect(|tracer| tracer.end_strand(self.0));
+    }
+}
 
 /// Why a strand runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +67,7 @@ pub enum TimerUse {
 #[allow(missing_docs)]
 pub trait CauseTracer {
     fn new_strand(&self) -> Strand;
+    fn end_strand(&self, strand: Strand);
     fn wake(&self, strand: Strand);
     fn enter(&self, strand: Strand, name: Option<&str>, resumption: Resumption);
     fn leave(&self);
@@ -75,8 +93,8 @@ pub fn is_traced() -> bool {
 
 /// Creates a strand, which continues from the running one and has its name.
 #[inline]
-pub fn new_strand() -> Strand {
-    TRACER.get().map_or_else(Strand::default, CauseTracer::new_strand)
+pub fn new_strand() -> OwnedStrand {
+    OwnedStrand(TRACER.get().map_or_else(Strand::default, CauseTracer::new_strand))
 }
 
 /// Records that whatever runs now wakes `strand`.

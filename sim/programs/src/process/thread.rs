@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use host::Mono;
-use host::internal::causes::{self, Strand};
+use host::internal::causes::{self, OwnedStrand};
 use syscalls::Sysno;
 
 use super::Process;
@@ -71,7 +71,7 @@ pub struct Thread {
     /// The function that last woke or started the thread. See `debug::caller`.
     pub woken_by: RefCell<Option<String>>,
     /// Its identity in critical paths.
-    pub strand: Strand,
+    pub strand: OwnedStrand,
 }
 
 impl Thread {

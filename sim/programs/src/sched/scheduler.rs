@@ -49,7 +49,7 @@ impl Scheduler {
 
     /// Adds a thread, which is not runnable yet.
     pub fn add(&self, thread: Rc<Thread>) {
-        let waker = self.tasks.wakeups.waker(FutureId::Thread(thread.tid), thread.strand);
+        let waker = self.tasks.wakeups.waker(FutureId::Thread(thread.tid), thread.strand.id());
         self.threads.borrow_mut().insert(thread.tid, Entry { thread, blocked_on: None, waker });
     }
 
@@ -126,7 +126,7 @@ impl Scheduler {
         if let Some((future, thread)) = blocked {
             let resumption =
                 if thread.waits_for_lock() { Resumption::WokenFromLock } else { Resumption::Woken };
-            causes::run_as(thread.strand, Some(&thread.name), resumption, || {
+            causes::run_as(thread.strand.id(), Some(&thread.name), resumption, || {
                 self.block(&thread, future)
             });
         }

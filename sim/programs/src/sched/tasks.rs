@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use host::Mutex;
-use host::internal::causes::{self, Resumption, Strand};
+use host::internal::causes::{self, OwnedStrand, Resumption, Strand};
 
 use crate::abi::Pid;
 
@@ -72,7 +72,7 @@ struct Task {
     /// `None` while it is being polled.
     future: Option<LocalFuture<()>>,
     waker: Waker,
-    strand: Strand,
+    strand: OwnedStrand,
 }
 
 /// The background tasks of one boot.
@@ -98,14 +98,15 @@ impl Tasks {
     fn insert(&self, future: LocalFuture<()>) -> u64 {
         let id = self.next_id.replace(self.next_id.get() + 1);
         let strand = causes::new_strand();
-        let waker = self.wakeups.waker(FutureId::Task(id), strand);
+        let waker = self.wakeups.waker(FutureId::Task(id), strand.id());
         waker.wake_by_ref();
         self.tasks.borrow_mut().insert(id, Task { future: Some(future), waker, strand });
         id
     }
 
     pub(super) fn poll(&self, id: u64) {
-        let take = |task: &mut Task| Some((task.future.take()?, task.waker.clone(), task.strand));
+        let take =
+            |task: &mut Task| Some((task.future.take()?, task.waker.clone(), task.strand.id()));
         let taken = self.tasks.borrow_mut().get_mut(&id).and_then(take);
         let Some((mut future, waker, strand)) = taken else { return };
         let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));

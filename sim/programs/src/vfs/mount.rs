@@ -307,6 +307,7 @@ impl Drop for Handle {
         mount.files().release(*number);
         if mount.files().tree().get(*number).is_none() {
             mount.watches.on_deleted(*number);
+            mount.device.iter().for_each(|device| device.on_file_freed(&mount.files));
         }
     }
 }

@@ -45,14 +45,17 @@ const QUANTITIES: [(Quantity, &str, u32); 20] = [
     (Quantity::RealMemory, "memory (sampled)", 9),
 ];
 
-/// The quantity that shows a metric whose name contains one of the words. The first match counts.
-const METRIC_WORDS: [(&[&str], Quantity); 12] = [
+/// The quantity that shows a metric whose name starts with one of the prefixes. The first match counts.
+const METRIC_PREFIXES: [(&[&str], Quantity); 12] = [
     (&["lease"], Quantity::Lease),
-    (&["election", "leader"], Quantity::Leader),
-    (&["wal_", "table_", "disk_", "written", "amplification"], Quantity::FileBytes),
+    (&["election", "reelections", "needless_elections", "leader", "no_leader"], Quantity::Leader),
+    (&["wal_", "table_", "disk_", "written", "write_amplification"], Quantity::FileBytes),
     (&["heap", "gc_", "oom_", "collections", "allocated"], Quantity::Heap),
-    (&["fail", "unknowns", "refus", "expired"], Quantity::Errors),
-    (&["throughput", "goodput", "_rate", "acks", "_acked"], Quantity::Throughput),
+    (&["fail", "unknowns", "writes_failed", "records_failed", "backpressure"], Quantity::Errors),
+    (
+        &["throughput", "goodput", "request_rate", "record_rate", "row_rate", "acks"],
+        Quantity::Throughput,
+    ),
     (&["write_", "record_", "no_ack"], Quantity::WriteLatency),
     (&["read_"], Quantity::ReadLatency),
     (&["open_files"], Quantity::OpenFiles),
@@ -155,8 +158,8 @@ pub(crate) fn symptom_metrics(scenario: &Scenario) -> impl Iterator<Item = &str>
 }
 
 pub(crate) fn quantity_of_metric(metric: &str) -> Option<Quantity> {
-    let matches = |words: &[&str]| words.iter().any(|word| metric.contains(word));
-    METRIC_WORDS.iter().find(|(words, _)| matches(words)).map(|(_, quantity)| *quantity)
+    let matches = |prefixes: &[&str]| prefixes.iter().any(|it| metric.starts_with(it));
+    METRIC_PREFIXES.iter().find(|(prefixes, _)| matches(prefixes)).map(|(_, quantity)| *quantity)
 }
 
 /// The charts that `run` has data for, the most important first.
@@ -189,7 +192,8 @@ pub(crate) fn choose_charts(scenario: &Scenario, run: &RunSeries) -> Vec<ChartCh
 /// The largest kind of file, among those in the directory after which `metric` is named if any is.
 fn main_kind_of_file(run: &RunSeries, metric: Option<&str>) -> Option<String> {
     let directory = metric.and_then(|metric| metric.split('_').next());
-    let is_named = |it: &Series| directory.is_some_and(|name| it.detail.starts_with(name));
+    let is_named =
+        |it: &Series| directory.is_some_and(|name| it.detail.split('/').any(|it| it == name));
     let largest = run
         .of(Quantity::FileBytes)
         .max_by(|a, b| is_named(a).cmp(&is_named(b)).then(a.peak().total_cmp(&b.peak())));

@@ -1,5 +1,6 @@
 //! A run as JSON. `sim/docs/output.md` describes every field.
 
+use kernel::cause::CauseSearchResult;
 use kernel::internal::{Lapse, OperationShares, Quantity, RunSeries};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{OutcomeWithEvidence, exit};
@@ -9,14 +10,19 @@ use kernel::scenario::Scenario;
 use serde::Serialize;
 
 use super::why::{ResourceUse, resource_use};
+use crate::cause::{self, CauseReportJson};
 
 /// The large fields that are included only on request.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct JsonExtras {
+#[derive(Clone, Copy)]
+pub struct JsonExtras<'a> {
+    /// The run's series.
+    pub series: &'a RunSeries,
     /// `--series`.
-    pub series: bool,
+    pub with_series: bool,
     /// `--why`.
-    pub why: bool,
+    pub with_why: bool,
+    /// What `--why` has found for a failure.
+    pub cause: Option<&'a CauseSearchResult>,
 }
 
 #[derive(Serialize)]
@@ -62,6 +68,7 @@ struct WhyJson<'a> {
     resources: Vec<ResourceUse>,
     lapses: &'a [Lapse],
     omitted_lapses: u64,
+    cause: Option<CauseReportJson<'a>>,
 }
 
 /// The run as one line of JSON.
@@ -70,7 +77,7 @@ pub fn render_json(
     run: &OutcomeWithEvidence,
     fix: Option<&OutcomeWithEvidence>,
     replay: Option<&ReplayComparison>,
-    extras: JsonExtras,
+    extras: JsonExtras<'_>,
 ) -> String {
     #[derive(Serialize)]
     struct RunJson<'a> {
@@ -88,18 +95,19 @@ pub fn render_json(
     let mut result = SeedResult::of(run);
     result.cure = fix.map(|fix| Box::new(SeedResult::of(fix)));
     let provenance = (result.exit_code() != exit::OK).then(|| RunProvenance::current(scenario));
-    let series = &run.series.to_series();
-    let why = run.breakdown.as_ref().filter(|_| extras.why);
+    let series = extras.series;
+    let why = run.breakdown.as_ref().filter(|_| extras.with_why);
     kernel::json::to_json_line(&RunJson {
         result,
         origin: provenance,
         replay,
-        series: extras.series.then(|| SeriesJson::of(series)),
+        series: extras.with_series.then(|| SeriesJson::of(series)),
         why: why.map(|breakdown| WhyJson {
             operations: &breakdown.operations,
             resources: resource_use(breakdown, series),
             lapses: &breakdown.lapses,
             omitted_lapses: breakdown.omitted_lapses,
+            cause: extras.cause.map(|it| cause::to_json(it, &run.outcome)),
         }),
     })
 }

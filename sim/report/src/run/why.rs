@@ -5,7 +5,8 @@ mod wording;
 
 use host::human::{count_with_noun, format_percent, format_thousands};
 use kernel::internal::{
-    Lapse, LapseKind, OperationShares, Quantity, RunSeries, Share, Shares, TimeBreakdown, Wait,
+    Lapse, LapseKind, OperationShares, Quantity, Queue, RunSeries, Share, Shares, TimeBreakdown,
+    Wait,
 };
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
 use serde::Serialize;
@@ -20,7 +21,10 @@ use wording::{class_name, describe_repeats, describe_share};
 const SHARES_MAX: usize = 6;
 /// Smaller shares are listed together.
 const SHARE_MIN: f64 = 0.015;
-const SATURATED: f64 = 0.9;
+/// From about this use on, queues grow quickly.
+const SATURATED: f64 = 0.8;
+/// If the mean is this many times the median, the time goes to operations that neither is about.
+const SKEWED_MEAN: f64 = 1.5;
 const RESOURCES_MAX: usize = 4;
 const LAPSE_GROUPS_MAX: usize = 3;
 const WIDTH: usize = 110;
@@ -125,7 +129,8 @@ impl Why<'_> {
     }
 
     fn render_operations(&self, operations: &OperationShares) -> String {
-        let OperationShares { class, acknowledged, followed, typical, slowest, .. } = operations;
+        let OperationShares { class, acknowledged, followed, typical, slowest, mean, .. } =
+            operations;
         let class = class_name(*class);
         let sample = match format_thousands(acknowledged) {
             all if followed < acknowledged => {
@@ -134,24 +139,28 @@ impl Why<'_> {
             all => all,
         };
         let slowest_label = if *followed > 100 { "slowest 1%, mean" } else { "slowest" };
-        format!(
-            "  {class} p50 {}   ({sample} acknowledged)\n{}  {class} {slowest_label} {}\n{}",
-            format_ns(typical.latency_ns),
-            self.render_shares(typical),
-            format_ns(slowest.latency_ns),
-            self.render_shares(slowest),
-        )
+        let block = |label: &str, shares: &Shares, note: &str| {
+            let latency = format_ns(shares.latency_ns);
+            format!("  {class} {label} {latency}{note}\n{}", self.render_shares(shares, true))
+        };
+        let mut text = block("p50", typical, &format!("   ({sample} acknowledged)"));
+        if mean.latency_ns as f64 > SKEWED_MEAN * typical.latency_ns as f64 {
+            text += &block("mean", mean, "");
+        }
+        text + &block(slowest_label, slowest, "")
     }
 
     /// One line for each large share. The percentages add up to 100.
-    fn render_shares(&self, shares: &Shares) -> String {
+    fn render_shares(&self, shares: &Shares, with_repeats: bool) -> String {
         let is_listed = |(rank, share): &(usize, &Share)| {
             let is_large = *rank < SHARES_MAX && share.fraction >= SHARE_MIN;
             is_large || (share.wait == Wait::Unattributed && share.fraction >= 0.005)
         };
         let listed = shares.shares.iter().enumerate().filter(is_listed);
-        let describe =
-            |share: &Share| describe_share(share, self.labels) + &describe_repeats(share);
+        let describe = |share: &Share| {
+            let repeats = if with_repeats { describe_repeats(share) } else { String::new() };
+            describe_share(share, self.labels) + &repeats
+        };
         let mut lines: Vec<(f64, String)> =
             listed.map(|(_, share)| (share.fraction, describe(share))).collect();
         let rest = 1.0 - lines.iter().map(|(fraction, _)| fraction).sum::<f64>();
@@ -165,13 +174,23 @@ impl Why<'_> {
     /// Operations that never succeed have no path to follow, but may be the slowest of all.
     fn render_unfollowed(&self) -> String {
         let count = |metric| self.outcome.measure(metric).map_or(0, |it| it.value);
-        match count("failures") + count("unknowns") {
-            0 => String::new(),
-            count => format!(
-                "  not included: {} that failed or timed out\n",
-                count_with_noun(count, "operations")
-            ),
-        }
+        let groups = [
+            (count("failures") + count("unknowns"), "that failed or timed out"),
+            (count("writes_cut_off") + count("reads_cut_off"), "stalled at the end of the load"),
+        ];
+        let line = |(count, what)| {
+            format!("  not included: {} {what}\n", count_with_noun(count, "operations"))
+        };
+        groups.into_iter().filter(|(count, _)| *count > 0).map(line).collect()
+    }
+
+    /// The thread for which operations queue most of their time, although it may only be sleeping.
+    fn main_queue(&self) -> Option<&Queue> {
+        let most_common = self.breakdown.operations.iter().max_by_key(|it| it.acknowledged)?;
+        let shares = &most_common.mean.shares;
+        let queue = shares.first()?.queue.as_ref()?;
+        let queued = shares.iter().filter(|share| share.queue.as_ref() == Some(queue));
+        (queued.map(|share| share.fraction).sum::<f64>() > 0.5).then_some(queue)
     }
 
     fn render_resources(&self) -> String {
@@ -180,7 +199,13 @@ impl Why<'_> {
         let groups = group_by_key(saturated, |it| (it.resource, it.name.clone()));
         let names = groups.iter().take(RESOURCES_MAX).map(|it| describe_resource(it, self.labels));
         let names = names.collect::<Vec<_>>().join("; ");
-        let text = match (groups.len(), all.first()) {
+        let text = match (groups.len(), all.iter().find(|it| it.host != "clients").or(all.first()))
+        {
+            (0, _) if let Some(Queue { is_lock, host, thread }) = self.main_queue() => format!(
+                "no disk, core or link is saturated, but operations mostly queue for {} on {}",
+                if *is_lock { "a lock or a worker".into() } else { format!("`{thread}`") },
+                wording::host_name(host, self.labels)
+            ),
             (_, None) => return String::new(),
             (0, Some(busiest)) => format!(
                 "nothing is saturated; the busiest is {}",
@@ -195,7 +220,14 @@ impl Why<'_> {
     /// Lapses with the same main cause are listed once, by the first of them.
     fn render_lapses(&self) -> Vec<String> {
         let cause_of = |lapse: &Lapse| {
-            (lapse.kind, lapse.delay.shares.first().map(|it| (it.wait, it.subject.clone())))
+            (
+                lapse.kind,
+                lapse
+                    .delay
+                    .shares
+                    .first()
+                    .map(|it| (it.wait, it.subject.clone(), it.thread.clone())),
+            )
         };
         let mut groups = group_by_key(self.breakdown.lapses.iter(), cause_of);
         groups.sort_by_key(|group| std::cmp::Reverse(group.len()));
@@ -241,7 +273,7 @@ impl Why<'_> {
         let shares = if lapse.delay.shares.is_empty() {
             String::new()
         } else {
-            self.render_shares(&lapse.delay)
+            self.render_shares(&lapse.delay, false)
         };
         format!("  {what} at {}: {why}{more}\n{shares}", format_seconds(lapse.at_ns))
     }

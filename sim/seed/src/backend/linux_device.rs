@@ -80,6 +80,10 @@ impl Device for SimBackend {
         self.with_disk(files, |w| w.storage.on_metadata_change(&mut w.env, self.host_index));
     }
 
+    fn on_file_freed(&self, files: &SharedFileSystem) {
+        self.with_disk(files, |w| w.storage.disk(self.host_index).report_usage(&mut w.env));
+    }
+
     fn on_rename(&self) {
         self.with_world(|w| w.env.notify_disk_triggers(DiskEvent::Renamed, self.host_index));
     }

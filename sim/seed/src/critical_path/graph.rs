@@ -21,13 +21,15 @@ pub(super) struct Label(u16);
 pub(super) struct Step {
     pub wait: Wait,
     pub subject: Label,
+    /// What computes, or has set the timer.
+    pub thread: Label,
     /// The sender, if the wait is on a link.
     pub from: Option<u16>,
 }
 
 impl Step {
     pub fn of(wait: Wait) -> Step {
-        Step { wait, subject: Label::default(), from: None }
+        Step { wait, subject: Label::default(), thread: Label::default(), from: None }
     }
 }
 
@@ -38,6 +40,12 @@ pub(super) enum NodeKind {
     /// The same for a timer that the strand sets again whenever it is woken for something else. Its
     /// parent is therefore only the last such occasion, and not the reason for the timer.
     RearmedTimer(Step),
+    /// The same for a sleep that follows one of the same length, as in a loop that polls for something.
+    RepeatedTimer(Step),
+    /// A strand gives up a sleep that was about to end. An event loop may well run that timer now.
+    TimerCutShort(Step),
+    /// A client begins an operation.
+    Invocation,
     /// `parent` wakes a strand. `other` is the last waker, if there were several.
     Resume,
     /// The same for the named thread, which has waited for a lock since `previous`.
@@ -63,7 +71,9 @@ pub(super) struct Node {
 
 impl Node {
     pub fn step(&self) -> Option<Step> {
-        if let NodeKind::Step(step) | NodeKind::RearmedTimer(step) = self.kind {
+        if let NodeKind::Step(step) | NodeKind::RearmedTimer(step) | NodeKind::RepeatedTimer(step) =
+            self.kind
+        {
             Some(step)
         } else {
             None

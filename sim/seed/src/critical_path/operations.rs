@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use host::internal::causes::Cause;
 use host::statistics::nearest_rank;
 
-use super::graph::NodeKind;
+use super::graph::{Label, NodeKind};
 use super::tracer::Tracer;
 use super::walk::{Descendants, Part, Spent, attribute};
-use super::{OperationShares, Place, Queue, Share, Shares};
+use super::{OperationShares, Place, Queue, Share, Shares, Wait};
 use crate::Time;
 use crate::draw::hash_pair;
 use crate::series::OperationClass;
 
 /// When a class has more followed operations, the sampling rate is halved.
 const SAMPLES_MAX: usize = 4_096;
+
+/// More than this many subjects, each with less than a fifth of their wait, are merged.
+const MINOR_SUBJECTS_MAX: usize = 5;
+const MINOR_SUBJECT_DIVISOR: Time = 5;
 
 struct OpenOperation {
     class: OperationClass,
@@ -64,11 +68,10 @@ impl Tracer {
         self.operations.invocation_count += 1;
         // A hash, because every n-th operation might always be the same client's.
         let lot = hash_pair(self.operations.invocation_count, 0);
-        let mut invocation = Cause::UNKNOWN;
-        if lot.leading_zeros() >= self.operations.by_class.entry(class).or_default().rate_bits {
-            self.join(NodeKind::Resume, self.current, Cause::UNKNOWN);
-            invocation = self.current;
-        }
+        self.join(NodeKind::Invocation, self.current, Cause::UNKNOWN);
+        let rate_bits = self.operations.by_class.entry(class).or_default().rate_bits;
+        let invocation =
+            if lot.leading_zeros() >= rate_bits { self.current } else { Cause::UNKNOWN };
         let open = OpenOperation { class, invoked_at: self.now, invocation, lot };
         self.operations.open.insert(operation, open);
     }
@@ -116,6 +119,27 @@ impl Tracer {
         self.operations.by_class.iter().filter_map(summarise).collect()
     }
 
+    /// Renames the files of a wait that is spread thinly over many, such as one for each user, to what
+    /// their paths have in common.
+    fn subjects_of(&self, parts: &[(Part, Spent)]) -> BTreeMap<(Wait, Label), String> {
+        let mut by_wait = BTreeMap::<Wait, BTreeMap<Label, Time>>::new();
+        for (Part { step, .. }, spent) in parts {
+            *by_wait.entry(step.wait).or_default().entry(step.subject).or_default() += spent.ns;
+        }
+        let mut subjects = BTreeMap::new();
+        for (wait, by_subject) in by_wait {
+            let minor_ns = by_subject.values().sum::<Time>() / MINOR_SUBJECT_DIVISOR;
+            let minor = by_subject.iter().filter(|(_, ns)| **ns < minor_ns);
+            let minor: Vec<&str> = minor.map(|(label, _)| self.graph.name(*label)).collect();
+            let shared = (minor.len() > MINOR_SUBJECTS_MAX).then(|| common_pattern(&minor));
+            for (label, ns) in by_subject {
+                let name = shared.as_deref().filter(|_| ns < minor_ns);
+                subjects.insert((wait, label), name.unwrap_or(self.graph.name(label)).into());
+            }
+        }
+        subjects
+    }
+
     /// Merges the parts of `path_count` paths that differ only in their hosts.
     pub(super) fn shares_of(
         &self,
@@ -124,18 +148,25 @@ impl Tracer {
         parts: impl Iterator<Item = (Part, Spent)>,
     ) -> Shares {
         let name = |host: u16| self.host_name(usize::from(host));
+        let parts: Vec<_> = parts.collect();
+        let subjects = self.subjects_of(&parts);
         let mut merged = BTreeMap::<_, (BTreeMap<_, f64>, f64)>::new();
         for (Part { queue, step, host }, spent) in parts {
             let queue = queue.map(|it| (it.is_lock, name(it.host), self.graph.name(it.thread)));
             let place = step.from.map_or((name(host), None), |from| (name(from), Some(name(host))));
-            let share = merged.entry((queue, step.wait, self.graph.name(step.subject)));
+            let share = merged.entry((
+                queue,
+                step.wait,
+                &subjects[&(step.wait, step.subject)],
+                self.graph.name(step.thread),
+            ));
             let (by_place, waits) = share.or_default();
             *by_place.entry(place).or_default() += spent.ns as f64;
             *waits += f64::from(spent.waits);
         }
         let total_ns: f64 = merged.values().flat_map(|(by_place, _)| by_place.values()).sum();
         let mut shares = Vec::new();
-        for ((queue, wait, subject), (by_place, waits)) in merged {
+        for ((queue, wait, subject, thread), (by_place, waits)) in merged {
             let share_ns: f64 = by_place.values().sum();
             let place = |((host, to), ns): ((&str, Option<&str>), f64)| Place {
                 host: host.into(),
@@ -149,11 +180,18 @@ impl Tracer {
                 host: host.into(),
                 thread: thread.into(),
             });
-            let subject = subject.into();
+            let (subject, thread) = (subject.clone(), thread.into());
             let (fraction, times) = (share_ns / total_ns, waits / path_count as f64);
-            shares.push(Share { fraction, times, wait, subject, queue, places });
+            shares.push(Share { fraction, times, wait, subject, thread, queue, places });
         }
         shares.sort_by(|a, b| b.fraction.total_cmp(&a.fraction));
         Shares { latency_ns, shares }
     }
+}
+
+/// The directory that all `paths` share, followed by `*`.
+fn common_pattern(paths: &[&str]) -> String {
+    let ends = paths[0].match_indices('/').map(|(at, _)| &paths[0][..=at]);
+    let shared = ends.take_while(|start| paths.iter().all(|path| path.starts_with(start))).last();
+    format!("{}*", shared.unwrap_or_default())
 }

@@ -13,6 +13,9 @@ use crate::Time;
 /// Event loops round their timeouts to milliseconds, so one deadline may be set this much apart.
 const SAME_DEADLINE_NS: Time = 1_100_000;
 
+/// These never sleep. The simulator lets time pass in them when a loop keeps calling them.
+const SYSCALLS_OF_BUSY_LOOPS: [&str; 4] = ["clock_gettime", "gettimeofday", "time", "sched_yield"];
+
 /// What a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind {
@@ -36,7 +39,8 @@ pub(super) struct Request {
     rest: Step,
     service: Vec<(Step, Time)>,
     deadline: Time,
-    is_rearmed: bool,
+    /// The kind of its nodes.
+    node_kind: fn(Step) -> NodeKind,
 }
 
 pub(super) type Requests = BTreeMap<Ticket, Request>;
@@ -59,7 +63,7 @@ impl Tracer {
             rest: Step::of(wait),
             service: Vec::new(),
             deadline: 0,
-            is_rearmed: false,
+            node_kind: NodeKind::Step,
         };
         self.requests.insert(ticket, request);
     }
@@ -70,24 +74,43 @@ impl Tracer {
         request.deadline = deadline;
         let Some(state) = self.strands.running_state() else { return };
         let length = deadline - self.now;
-        request.is_rearmed = state.timer_use == TimerUse::Idle
+
+        let is_rearmed = state.timer_use == TimerUse::Idle
             || state.abandoned_sleep.is_some_and(|(since, due)| {
                 // The same deadline, or the same timeout up to the drift of the host's clock.
                 due.abs_diff(deadline) <= SAME_DEADLINE_NS
                     || (due - since).abs_diff(length) <= length / 1_000
             });
+        // A sleep until an absolute time is shorter by the cost of the syscalls before it.
+        let last_sleep_ns = state.last_sleep_ns.replace(length);
+        let is_repeated = last_sleep_ns.is_some_and(|last| last.abs_diff(length) <= length / 10);
+        if is_rearmed {
+            request.node_kind = NodeKind::RearmedTimer;
+        } else if is_repeated {
+            request.node_kind = NodeKind::RepeatedTimer;
+        }
+        let thread = state.name;
         request.rest = match state.timer_use {
-            TimerUse::Own | TimerUse::Idle => Step { subject: state.name, ..request.rest },
-            TimerUse::Syscall(syscall) => {
-                let name = format!("{} in {syscall}", self.graph.name(state.name));
-                Step { subject: self.graph.label(&name), ..request.rest }
+            TimerUse::Own | TimerUse::Idle => Step { thread, ..request.rest },
+            TimerUse::Syscall(syscall) if !SYSCALLS_OF_BUSY_LOOPS.contains(&syscall) => {
+                Step { thread, subject: self.graph.label(syscall), ..request.rest }
             }
-            TimerUse::Spinning => {
-                let name = format!("a busy loop of {}", self.graph.name(state.name));
-                Step { subject: self.graph.label(&name), ..Step::of(Wait::Computing) }
+            TimerUse::Syscall(_) | TimerUse::Spinning => {
+                let subject = self.graph.label("a busy loop");
+                Step { thread, subject, ..Step::of(Wait::Computing) }
             }
             TimerUse::HeldByFault => Step::of(Wait::ThreadFault),
         };
+    }
+
+    /// Says that a pending request is `ns` of work on `thread`.
+    pub fn add_work(&mut self, ticket: Ticket, thread: &str, kind: &str, ns: Time) {
+        let subject = self.graph.label(kind);
+        // The thread that pays for a program's syscalls is the simulator's own.
+        let thread = self.graph.label(if subject == self.graph.syscalls { "" } else { thread });
+        if let Some(request) = self.requests.get_mut(&ticket) {
+            request.service.push((Step { subject, thread, ..Step::of(Wait::Computing) }, ns));
+        }
     }
 
     /// Says that `ns` of a pending request are spent on `wait`.
@@ -127,16 +150,15 @@ impl Tracer {
         let rest_ns = (now - request.since).saturating_sub(service_ns);
         let mut since = request.since;
         for (step, ns) in [(request.rest, rest_ns)].iter().chain(&request.service) {
-            let kind = if request.is_rearmed { NodeKind::RearmedTimer } else { NodeKind::Step };
+            let kind = request.node_kind;
             let at = now.min(since + ns);
             request.cause =
                 self.graph.push_step(kind(*step), request.host, (since, at), request.cause);
             since = at;
         }
         let is_work = !matches!(request.rest.wait, Wait::Timer | Wait::Network | Wait::NoResponse);
-        if let Some(strand) = request.strand.filter(|_| is_work) {
-            let busy = &mut self.strands.all[strand.0].busy;
-            busy.add(request.since.max(self.load.start), now.min(self.load.end));
+        if let Some(state) = request.strand.filter(|_| is_work).map(|it| self.strands.state(it)) {
+            state.busy.add(request.since.max(self.load.start), now.min(self.load.end));
         }
         request.cause
     }
@@ -161,12 +183,19 @@ impl Tracer {
         let Some(request) = self.requests.remove(&ticket) else { return };
         let is_pending_sleep = request.kind == RequestKind::Sleep && !request.is_complete;
         if let Some(strand) = request.strand.filter(|_| is_pending_sleep) {
-            self.strands.all[strand.0].abandoned_sleep = Some((request.since, request.deadline));
+            self.strands.state(strand).abandoned_sleep = Some((request.since, request.deadline));
+            let is_nearly_due = request.deadline <= self.now + SAME_DEADLINE_NS;
+            if is_nearly_due
+                && request.rest.wait == Wait::Timer
+                && self.strands.running() == Some(strand)
+            {
+                self.join(NodeKind::TimerCutShort(request.rest), self.current, Cause::UNKNOWN);
+            }
         }
     }
 
     pub fn on_process_ended(&mut self, host: usize) {
         self.requests.retain(|_, request| request.host != host);
-        self.forget_threads_of(host);
+        self.end_strands_of(host);
     }
 }

@@ -10,6 +10,9 @@ use super::tracer::Tracer;
 use crate::Time;
 use crate::series::name_pattern;
 
+/// The cost of some twenty syscalls.
+const BRIEF_LOCK_WAIT_NS: Time = 50_000;
+
 /// Why a woken task is not polled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskDelay {
@@ -36,7 +39,11 @@ pub(super) struct StrandState {
     pub timer_use: TimerUse,
     /// The start and the deadline of the last sleep that it gave up.
     pub abandoned_sleep: Option<(Time, Time)>,
+    /// The length of the last sleep that it began.
+    pub last_sleep_ns: Option<Time>,
     pub busy: BusyTime,
+    /// False once it has ended, and for a strand that is used again after it was forgotten.
+    is_live: bool,
 }
 
 /// The length of a union of intervals, which are added in the order in which they end.
@@ -63,7 +70,10 @@ pub(super) struct HostThread {
 
 #[derive(Default)]
 pub(super) struct Strands {
-    pub all: Vec<StrandState>,
+    all: BTreeMap<Strand, StrandState>,
+    created_count: usize,
+    /// By host and name, the busiest of the strands that have been forgotten.
+    busiest_ns: BTreeMap<(usize, Label), Time>,
     /// By task id.
     of_tasks: Vec<Strand>,
     /// The host's task that is being polled, and the strand that it runs inside itself.
@@ -79,7 +89,42 @@ impl Strands {
     }
 
     pub fn running_state(&mut self) -> Option<&mut StrandState> {
-        self.running().map(|strand| &mut self.all[strand.0])
+        self.running().map(|strand| self.state(strand))
+    }
+
+    pub fn state(&mut self, strand: Strand) -> &mut StrandState {
+        self.all.entry(strand).or_default()
+    }
+
+    fn add(&mut self, state: StrandState) -> Strand {
+        self.created_count += 1;
+        let strand = Strand(self.created_count);
+        self.all.insert(strand, StrandState { is_live: true, ..state });
+        strand
+    }
+
+    pub fn end(&mut self, strand: Strand) {
+        self.all.entry(strand).and_modify(|state| state.is_live = false);
+    }
+
+    /// Call it only while no strand runs.
+    pub fn forget_ended(&mut self) {
+        for (_, state) in self.all.extract_if(.., |_, state| !state.is_live) {
+            // A task that holds its thread while it is busy would be listed twice.
+            let thread = self.threads.get(&(state.host, state.thread));
+            if thread.is_none_or(|thread| thread.busy.total_ns < state.busy.total_ns / 10 * 9) {
+                let busiest = self.busiest_ns.entry((state.host, state.name)).or_default();
+                *busiest = state.busy.total_ns.max(*busiest);
+            }
+        }
+    }
+
+    /// The time for which each task and thread has been busy, by host and name.
+    pub fn finish(&mut self) -> Vec<((usize, Label), Time)> {
+        self.all.values_mut().for_each(|state| state.is_live = false);
+        self.forget_ended();
+        let threads = self.threads.iter().map(|(key, thread)| (*key, thread.busy.total_ns));
+        std::mem::take(&mut self.busiest_ns).into_iter().chain(threads).collect()
     }
 }
 
@@ -100,15 +145,15 @@ impl Tracer {
     pub fn on_spawn(&mut self, host: usize, thread: &str, name: &str) -> Strand {
         let [thread, name] = [thread, name].map(|name| self.graph.label(name));
         let wakers = Some((self.current, self.current));
-        let strand = Strand(self.strands.all.len());
-        self.strands.all.push(StrandState { host, name, thread, wakers, ..Default::default() });
+        let strand =
+            self.strands.add(StrandState { host, name, thread, wakers, ..Default::default() });
         self.strands.of_tasks.push(strand);
         strand
     }
 
     pub fn on_task_delayed(&mut self, task: u64, delay: TaskDelay) {
         let strand = self.strands.of_tasks[task as usize];
-        let earlier = &mut self.strands.all[strand.0].delay;
+        let earlier = &mut self.strands.state(strand).delay;
         // A task that a fault holds back may also have to wait for the holder of its thread.
         if earlier.is_none_or(|(earlier, _)| earlier != delay && delay == TaskDelay::Fault) {
             *earlier = Some((delay, self.now));
@@ -118,7 +163,7 @@ impl Tracer {
     pub fn begin_poll(&mut self, task: u64) {
         let strand = self.strands.of_tasks[task as usize];
         self.strands.outer = Some(strand);
-        let state = &mut self.strands.all[strand.0];
+        let state = self.strands.state(strand);
         let StrandState { host, thread, .. } = *state;
         let delay = state.delay.take();
         let woken = self.resumption_of(strand, Resumption::Woken);
@@ -163,7 +208,12 @@ impl Tracer {
         self.graph.hosts[host].stops.push_back(Stop { wait, from, to: self.now });
     }
 
-    pub(super) fn forget_threads_of(&mut self, host: usize) {
+    pub fn on_task_ended(&mut self, task: u64) {
+        self.strands.end(self.strands.of_tasks[task as usize]);
+    }
+
+    pub(super) fn end_strands_of(&mut self, host: usize) {
+        self.strands.all.values_mut().for_each(|state| state.is_live &= state.host != host);
         let threads = self.strands.threads.iter_mut().filter(|((owner, _), _)| *owner == host);
         threads.for_each(|(_, thread)| thread.held_since = None);
     }
@@ -175,20 +225,19 @@ impl Tracer {
         let (host, name) = self.strands.running_state().map(|it| (it.host, it.name)).unzip();
         let host = host.unwrap_or_default();
         let name = name.unwrap_or_default();
-        self.strands.all.push(StrandState { host, name, last: self.current, ..Default::default() });
-        Strand(self.strands.all.len() - 1)
+        self.strands.add(StrandState { host, name, last: self.current, ..Default::default() })
     }
 
     pub fn wake(&mut self, strand: Strand) {
-        // A waker that has outlived its run may name a strand that this run does not have.
-        if let Some(state) = self.strands.all.get_mut(strand.0) {
+        // A waker may outlive its strand.
+        if let Some(state) = self.strands.all.get_mut(&strand) {
             state.wakers.get_or_insert((self.current, self.current)).1 = self.current;
         }
     }
 
     pub(super) fn enter(&mut self, strand: Strand, name: Option<&str>, resumption: Resumption) {
         self.strands.inner = Some(strand);
-        let state = &mut self.strands.all[strand.0];
+        let state = self.strands.state(strand);
         self.graph.hosts[state.host].runs_programs = true;
         if let Some(name) = name.filter(|name| *name != state.full_name) {
             state.full_name = name.into();
@@ -211,20 +260,20 @@ impl Tracer {
     }
 
     fn stop_running(&mut self, strand: Strand) {
-        let state = &mut self.strands.all[strand.0];
+        let state = self.strands.state(strand);
         state.last = self.current;
         state.left_at = self.now;
     }
 
     fn resumption_of(&mut self, strand: Strand, resumption: Resumption) -> Node {
-        let state = &mut self.strands.all[strand.0];
+        let state = self.strands.state(strand);
         let previous = state.last;
         let (mut parent, mut other) = state.wakers.take().unwrap_or_default();
         let mut kind = NodeKind::Resume;
         if resumption == Resumption::WokenFromLock {
-            // A lock that is held only while threads compute, as Python's interpreter lock is,
-            // costs no virtual time. Its holder's past then has nothing to do with the waiter.
-            if self.graph.last_step_end(parent) <= state.left_at {
+            // A lock that is held only while threads compute, as Python's interpreter lock is, costs
+            // next to no virtual time. Its holder's past then has nothing to do with the waiter.
+            if self.graph.last_step_end(parent) <= state.left_at + BRIEF_LOCK_WAIT_NS {
                 other = std::mem::replace(&mut parent, previous);
             } else {
                 kind = NodeKind::LockAcquired(state.name);

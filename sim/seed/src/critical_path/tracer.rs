@@ -116,15 +116,16 @@ impl Tracer {
         let horizon =
             needed.into_iter().flatten().fold(self.now.saturating_sub(lookback_ns), Time::min);
         self.graph.forget_before(horizon);
+        self.strands.forget_ended();
     }
 
-    pub fn on_client_event(&mut self, host: usize, event: &ClientEvent) {
+    pub fn on_client_event(&mut self, host: usize, event: &ClientEvent, is_redundant: bool) {
         match event {
             ClientEvent::Invoked { op, kind, .. } if self.load.contains(&self.now) => {
                 self.on_invocation((host, *op), OperationClass::of(kind))
             }
             ClientEvent::Returned { op, end, .. } => {
-                self.on_return((host, *op), *end == OpOutcome::Ok)
+                self.on_return((host, *op), *end == OpOutcome::Ok && !is_redundant)
             }
             _ => {}
         }
@@ -149,17 +150,13 @@ impl Tracer {
 
     pub(super) fn finish(mut self, end: Time) -> TimeBreakdown {
         let load_ns = self.load.end.min(end).saturating_sub(self.load.start);
-        // A task that holds its thread while it is busy would be listed twice.
-        let tasks = self.strands.all.iter().filter(|task| {
-            let thread = self.strands.threads.get(&(task.host, task.thread));
-            thread.is_none_or(|thread| thread.busy.total_ns < task.busy.total_ns / 10 * 9)
-        });
-        let tasks = tasks.map(|it| ((it.host, it.name), it.busy));
-        let threads = self.strands.threads.iter().map(|(key, thread)| (*key, thread.busy));
         let mut busiest = BTreeMap::new();
-        for ((host, name), busy) in tasks.chain(threads).filter(|(_, busy)| busy.total_ns > 0) {
+        for ((host, name), busy_ns) in self.strands.finish().into_iter().filter(|it| it.1 > 0) {
+            // The host's own task does nothing for a program but pay for its syscalls.
+            let is_kernel = self.graph.hosts[host].runs_programs && self.graph.name(name) == "main";
+            let name = if is_kernel { self.graph.syscalls } else { name };
             let ns = busiest.entry((self.host_name(host), self.graph.name(name))).or_insert(0);
-            *ns = busy.total_ns.max(*ns);
+            *ns = busy_ns.max(*ns);
         }
         let thread = |((host, name), ns): ((&str, &str), Time)| BusyThread {
             host: host.into(),
@@ -185,6 +182,10 @@ struct ThreadTracer;
 impl CauseTracer for ThreadTracer {
     fn new_strand(&self) -> Strand {
         with_tracer(Tracer::new_inner_strand).unwrap_or_default()
+    }
+
+    fn end_strand(&self, strand: Strand) {
+        with_tracer(|tracer| tracer.strands.end(strand));
     }
 
     fn wake(&self, strand: Strand) {

@@ -58,7 +58,8 @@ impl Descendants {
         for (id, node) in graph.range(invocation, end) {
             let is_descendant = match node.kind {
                 _ if id == invocation => true,
-                NodeKind::RearmedTimer(_) => false,
+                // A client's next request is not an effect of this one, though it follows it.
+                NodeKind::RearmedTimer(_) | NodeKind::Invocation => false,
                 // The next holder of a thread does not work for the previous one.
                 NodeKind::ThreadAcquired(_) => found.has(node.other),
                 _ => found.has(node.parent) || found.has(node.other),
@@ -111,6 +112,10 @@ struct Walk<'a> {
     queue: Option<(QueueKey, Time)>,
     /// The last node, as opposed to a client, through which the path has passed.
     server: Option<u16>,
+    /// The wait that was visited last.
+    later_wait: Option<Wait>,
+    /// The timer at the end of the foreign chain, if that is on the host where the operation joined it.
+    later_timer: Option<Step>,
     parts: BTreeMap<Part, Spent>,
 }
 
@@ -132,6 +137,8 @@ pub(super) fn attribute(
         woken: None,
         queue: None,
         server: None,
+        later_wait: None,
+        later_timer: None,
         parts: BTreeMap::new(),
     };
     let mut cause = end;
@@ -159,13 +166,26 @@ impl Walk<'_> {
         if is_own && self.woken.is_none() {
             self.joined = None;
             self.queue = None;
+            self.later_timer = None;
         } else {
             self.propose_join(self.own.last_on_strand_of(node.previous));
         }
         self.server = if is_client { self.server } else { Some(node.host) };
         let queue = |is_lock, thread| QueueKey { is_lock, host: node.host, thread };
         match node.kind {
-            NodeKind::Step(step) | NodeKind::RearmedTimer(step) => self.visit_step(id, node, step),
+            NodeKind::RepeatedTimer(step) if let Some(work) = self.polled_work(id, node) => {
+                self.spend_ready(node.host, node.at);
+                self.spend_step(step, node.host, work.at);
+                return work.cause;
+            }
+            NodeKind::Step(step) | NodeKind::RearmedTimer(step) | NodeKind::RepeatedTimer(step) => {
+                self.visit_step(id, node, step)
+            }
+            // A client's first operation has no earlier wait that would end the path.
+            NodeKind::Invocation if is_own => self.spend_ready(node.host, node.at),
+            NodeKind::TimerCutShort(timer) if !is_own => {
+                self.later_timer.get_or_insert(timer);
+            }
             NodeKind::ThreadAcquired(thread) if self.woken.is_none() => {
                 self.woken = self.waypoint(node.other);
                 let since = self.woken.map_or(0, |woken| woken.at);
@@ -187,11 +207,31 @@ impl Walk<'_> {
         node.parent
     }
 
+    /// What the last sleep of a polling loop has probably been waiting for: the operation's own work
+    /// that ended on the same host during that sleep.
+    fn polled_work(&self, id: Cause, sleep: &Node) -> Option<Waypoint> {
+        let is_last = self.later_wait != Some(Wait::Timer) && self.woken.is_none();
+        let work = self.waypoint(self.own.last_on_host(sleep.host, id))?;
+        let has_just_ended = self.graph.last_step_end(work.cause) > sleep.since;
+        (is_last && has_just_ended && work.at <= sleep.at).then_some(work)
+    }
+
     fn visit_step(&mut self, id: Cause, node: &Node, mut step: Step) {
         self.spend_ready(node.host, node.at);
         let mut since = node.since;
         let mut host = node.host;
-        if step.wait == Wait::Timer && !self.own.has(id) && self.woken.is_none() {
+        let is_foreign = !self.own.has(id) && self.woken.is_none();
+        let is_from_client = step.from.is_some_and(|it| usize::from(it) >= self.graph.node_count);
+        let is_parked_here = self.joined.is_some_and(|joined| joined.host == host);
+        self.later_wait = Some(step.wait);
+        if let Some(timer) =
+            self.later_timer.filter(|_| is_from_client && is_foreign && is_parked_here)
+        {
+            // Another request has only woken the event loop that then went back to sleep.
+            self.later_timer = None;
+            return self.spend_step(timer, host, 0);
+        }
+        if step.wait == Wait::Timer && is_foreign {
             let is_other_client = usize::from(host) >= self.graph.node_count
                 && self.own.client.is_some_and(|client| client != host);
             if is_other_client {
@@ -201,8 +241,9 @@ impl Walk<'_> {
             // A periodic task picks up whatever has reached its host, without being woken for it.
             self.propose_join(self.own.last_on_host(host, id));
             let is_open_ended = is_other_client || matches!(node.kind, NodeKind::RearmedTimer(_));
-            if is_open_ended && self.joined.is_some_and(|joined| joined.host == host) {
-                since = 0;
+            if self.joined.is_some_and(|joined| joined.host == host) {
+                since = if is_open_ended { 0 } else { since };
+                self.later_timer = (!is_open_ended).then_some(step);
             }
         }
         self.spend_step(step, host, since);

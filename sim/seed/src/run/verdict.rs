@@ -16,8 +16,8 @@ use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
 use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Selector};
-use crate::registry::unknown_name_error;
 use crate::scenario::{Scenario, Symptom};
+use crate::spelling::did_you_mean;
 use crate::world::{MadsimApi, World};
 
 /// The state at the end of a run.
@@ -280,11 +280,10 @@ fn evaluate_symptoms(
                         ("not measured".to_string(), false)
                     }
                     None => {
-                        let unknown =
-                            unknown_name_error("metric", name, metrics.iter().map(|m| m.name));
+                        let hint = did_you_mean(name, metrics.iter().map(|m| m.name));
                         return Err(format!(
-                            "shows.symptoms: `{text}`: {unknown}. A run has only the metrics that \
-                             apply to its node and its workloads"
+                            "shows.symptoms: `{text}`: a run has only the metrics that apply to \
+                             its node and its workloads, and this one has no `{name}`{hint}"
                         ));
                     }
                 }

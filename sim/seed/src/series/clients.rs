@@ -50,6 +50,10 @@ impl ClientTracks {
         self.in_flight.insert(operation, (OperationClass::of(kind), now));
     }
 
+    pub fn forget(&mut self, operation: (usize, u64)) {
+        self.in_flight.remove(&operation);
+    }
+
     pub fn on_return(&mut self, now: Time, operation: (usize, u64), outcome: OpOutcome) {
         let invoked = self.in_flight.remove(&operation);
         if outcome != OpOutcome::Ok {

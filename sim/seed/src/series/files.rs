@@ -17,6 +17,10 @@ const DIRECTORIES_MAX: usize = 64;
 const OTHER_FILES: &str = "(other files)";
 /// Files that have no name but are still open.
 const DELETED_FILES: &str = "(deleted but open)";
+/// A syscall that removes a name holds the file for less than this.
+const UNLINK_NS_MAX: Time = 1_000_000;
+/// Files below any directory of this name count towards it, because a node may have several logs.
+const LOG_DIRECTORY: &str = "wal";
 /// A shorter word of hexadecimal digits, such as `db1`, is probably not a number.
 const HEX_DIGITS_MIN: usize = 6;
 
@@ -41,7 +45,7 @@ pub(crate) fn name_pattern(name: &str) -> String {
     pattern
 }
 
-/// The most that a top-level directory has held at one time.
+/// The most that a top-level directory, or all those named `wal`, have held at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DirectoryPeak {
@@ -79,6 +83,10 @@ pub(crate) struct DiskUsage {
     pub(super) kinds: Vec<FileKind>,
     directories: Vec<Directory>,
     pub(super) total: Gauge,
+    /// The files that have lost their last name and still count as their old kind, and since when.
+    just_deleted: Vec<(InodeNumber, Time)>,
+    /// The time of the latest update.
+    now: Time,
     /// Reused for each update.
     changes: Vec<UsageChange>,
 }
@@ -88,6 +96,10 @@ impl DiskUsage {
     pub fn update(&mut self, now: Time, files: &mut FileSystem) {
         let mut changes = std::mem::take(&mut self.changes);
         files.take_usage_changes(&mut changes);
+        self.now = now;
+        if !self.just_deleted.is_empty() {
+            self.count_deleted_files(files);
+        }
         if !changes.is_empty() {
             for change in changes.drain(..) {
                 match change {
@@ -100,6 +112,22 @@ impl DiskUsage {
             self.publish(now, files);
         }
         self.changes = changes;
+    }
+
+    /// Gives their own kind to the deleted files that are still open after a while.
+    fn count_deleted_files(&mut self, files: &FileSystem) {
+        let is_due = |(_, since): &mut (InodeNumber, Time)| *since + UNLINK_NS_MAX < self.now;
+        let due: Vec<_> = self.just_deleted.extract_if(.., is_due).collect();
+        for (inode, _) in due {
+            let is_deleted = files.tree().get(inode).is_some_and(|it| it.links().is_empty());
+            if let Some(file) = self.files.get(&inode).copied().filter(|_| is_deleted) {
+                let kind = self.kind_index(DELETED_FILES);
+                self.kinds[file.kind].bytes -= file.bytes;
+                self.kinds[kind].bytes += file.bytes;
+                self.files.insert(inode, CountedFile { kind, ..file });
+                self.publish(self.now, files);
+            }
+        }
     }
 
     fn publish(&mut self, now: Time, files: &FileSystem) {
@@ -145,7 +173,13 @@ impl DiskUsage {
         };
         let (kind, directory) = match known.filter(|_| !is_renamed) {
             Some(file) => (file.kind, file.directory),
-            None => self.classify(files.tree().name_of(inode).as_deref()),
+            None => match (files.tree().name_of(inode), known) {
+                (None, Some(file)) => {
+                    self.just_deleted.push((inode, self.now));
+                    (file.kind, None)
+                }
+                (name, _) => self.classify(name.as_deref()),
+            },
         };
         self.kinds[kind].bytes += bytes;
         if let Some(directory) = directory {
@@ -158,7 +192,10 @@ impl DiskUsage {
     /// The kind and the top-level directory of the file with this name.
     fn classify(&mut self, name: Option<&str>) -> (usize, Option<usize>) {
         let Some(name) = name else { return (self.kind_index(DELETED_FILES), None) };
-        let directory = name.split_once('/').and_then(|(top, _)| self.directory_index(top));
+        let mut directories = parent_of(name).split_terminator('/');
+        let top = directories.clone().next();
+        let directory = directories.find(|it| *it == LOG_DIRECTORY).or(top);
+        let directory = directory.and_then(|name| self.directory_index(name));
         let pattern = name_pattern(name);
         if let Some(kind) = self.find_kind(&pattern) {
             return (kind, directory);
@@ -226,6 +263,14 @@ mod tests {
         ] {
             assert_eq!(name_pattern(name), pattern);
         }
+    }
+
+    #[test]
+    fn logs_of_several_groups_count_together() {
+        let mut usage = DiskUsage::default();
+        let [log, nested, other] =
+            ["wal/1", "log/7/wal/1", "log/7/wal"].map(|it| usage.classify(Some(it)).1);
+        assert!(log == nested && log != other);
     }
 
     #[test]

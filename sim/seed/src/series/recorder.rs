@@ -199,11 +199,18 @@ impl SeriesRecorder {
         node.lease.hold_until(now, node.lease_expiries.values().copied().fold(now, Time::max));
     }
 
-    pub(crate) fn on_client_event(&mut self, now: Time, host: usize, event: &ClientEvent) {
+    pub(crate) fn on_client_event(
+        &mut self,
+        now: Time,
+        host: usize,
+        event: &ClientEvent,
+        is_redundant: bool,
+    ) {
         match event {
             ClientEvent::Invoked { op, kind, .. } => {
                 self.clients.on_invocation(now, (host, *op), kind)
             }
+            ClientEvent::Returned { op, .. } if is_redundant => self.clients.forget((host, *op)),
             ClientEvent::Returned { op, end, .. } => self.clients.on_return(now, (host, *op), *end),
             _ => {}
         }

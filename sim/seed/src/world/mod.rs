@@ -222,6 +222,7 @@ impl World {
         let host = task.host();
         let thread = task.thread();
         self.env.scheduler.finish_task(id);
+        self.env.trace(|tracer| tracer.on_task_ended(id));
         self.cpus.release_thread_holds(&mut self.env, host, thread, id, u32::MAX);
     }
 

@@ -28,6 +28,7 @@ pub(crate) struct LatencyChange {
 struct ShareChange {
     wait: Wait,
     subject: String,
+    thread: String,
     queue: Option<Queue>,
     text: String,
     ns: [f64; 2],
@@ -43,6 +44,7 @@ impl ShareChange {
         let queue = |it: &Option<Queue>| it.as_ref().map(|it| (it.is_lock, it.thread.clone()));
         self.wait == share.wait
             && self.subject == share.subject
+            && self.thread == share.thread
             && queue(&self.queue) == queue(&share.queue)
     }
 }
@@ -55,6 +57,7 @@ fn compare_shares(sides: [&Shares; 2], labels: &HostLabels) -> Vec<ShareChange> 
                 changes.push(ShareChange {
                     wait: share.wait,
                     subject: share.subject.clone(),
+                    thread: share.thread.clone(),
                     queue: share.queue.clone(),
                     text: String::new(),
                     ns: [0.0; 2],

@@ -9,6 +9,7 @@ use crate::run::labels::HostLabels;
 /// The places that are named make up at least this much of their share.
 const NAMED_PLACES_SHARE: f64 = 0.85;
 const NAMED_PLACES_MAX: usize = 3;
+const POLLING_TIMERS_MIN: f64 = 10.0;
 
 pub(super) fn class_name(class: OperationClass) -> &'static str {
     match class {
@@ -46,11 +47,15 @@ pub(super) fn describe_repeats(share: &Share) -> String {
     let usual = match share.wait {
         Wait::Network => 2.0,
         Wait::Fsync | Wait::DiskRead | Wait::Timer | Wait::Nagle => 1.0,
+        // A program's syscalls and busy loops are charged in arbitrary pieces.
+        Wait::Computing if !share.thread.is_empty() && !share.subject.contains(' ') => 1.0,
         _ => return String::new(),
     };
     let times = share.times.round();
-    if times > usual {
-        format!(", {} times", format_thousands(times as u64))
+    if share.wait == Wait::Timer && share.queue.is_none() && times >= POLLING_TIMERS_MIN {
+        format!(", {} in a row, perhaps polling for something else", format_thousands(times as u64))
+    } else if times > usual {
+        format!(", {} in a row", format_thousands(times as u64))
     } else {
         String::new()
     }
@@ -59,7 +64,12 @@ pub(super) fn describe_repeats(share: &Share) -> String {
 /// Says what the time is spent on, and where.
 pub(super) fn describe_share(share: &Share, labels: &HostLabels) -> String {
     let at = describe_places(&share.places, labels);
-    let subject = share.subject.as_str();
+    // A file's name may have a line break, which would split the share's line.
+    let subject = &*share.subject.replace('\n', "\\n");
+    let doer = match (share.thread.as_str(), subject) {
+        (only, "") | ("", only) => only.to_string(),
+        (thread, what) => format!("`{thread}` in {what}"),
+    };
     let file = match subject {
         "" => "the file system".to_string(),
         "/" => "the root directory".to_string(),
@@ -68,13 +78,15 @@ pub(super) fn describe_share(share: &Share, labels: &HostLabels) -> String {
     };
     let wait = match share.wait {
         Wait::Computing if subject == SYSCALL_WORK => format!("CPU time of syscalls on {at}"),
-        Wait::Computing if subject.is_empty() => format!("computing on {at}"),
-        Wait::Computing => format!("computing on {at} ({subject})"),
+        Wait::Computing if doer.is_empty() => format!("computing on {at}"),
+        Wait::Computing => format!("computing on {at} ({doer})"),
         Wait::CoreQueue => format!("queued for a core on {at}"),
-        Wait::Timer if at == "a client" => "a client's timeout or backoff".to_string(),
-        Wait::Timer => format!("a timer on {at} ({subject})"),
+        Wait::Timer if at == "a client" => "a client's own sleep, timeout or backoff".to_string(),
+        Wait::Timer => format!("a timer on {at} ({doer})"),
         Wait::NoLeader => "waiting or retrying without a leader".to_string(),
-        Wait::OtherClient => format!("waiting on {at} for a later request of another client"),
+        Wait::OtherClient => {
+            format!("waiting on {at} until another client's request comes, as for a batch")
+        }
         Wait::Fsync => format!("fsync of {file} on {at}"),
         Wait::DiskWrite => format!("disk bandwidth on {at}, writing out {file}"),
         Wait::DiskRead => format!("reading {file} from the disk on {at}"),
@@ -101,9 +113,10 @@ pub(super) fn describe_share(share: &Share, labels: &HostLabels) -> String {
     let Some(queue) = &share.queue else { return wait };
     let host = host_name(&queue.host, labels);
     let thread = &queue.thread;
+    let behind = if wait.starts_with("queued") { "which is" } else { "behind" };
     if queue.is_lock {
-        format!("queued for a lock or a worker on {host} (`{thread}` waits), behind {wait}")
+        format!("`{thread}` on {host} queued for a lock or a worker, {behind} {wait}")
     } else {
-        format!("queued for `{thread}` on {host}, behind {wait}")
+        format!("queued for `{thread}` on {host}, {behind} {wait}")
     }
 }

@@ -3,19 +3,21 @@
 use host::statistics::quantile;
 
 const HISTOGRAM_BINS: usize = 24;
-/// A metric with one of these in its name counts useful work, so that its lowest value is the worst.
-const USEFUL_WORK: [&str; 10] = [
+/// The lowest value of a metric is its worst if one of these is a word of its name.
+const MORE_IS_BETTER: [&str; 10] = [
     "throughput",
     "goodput",
-    "_rate",
+    "rate",
     "acks",
-    "_acked",
-    "_loaded",
-    "_consumed",
-    "records_read",
-    "lease_reads",
-    "_speed_",
+    "acked",
+    "loaded",
+    "consumed",
+    "speed",
+    "health",
+    "idle",
 ];
+/// The other such metrics.
+const ALSO_BETTER_IF_MORE: [&str; 3] = ["records_read", "lease_reads", "log_ratio"];
 
 /// A summary of one metric over the seeds.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +41,7 @@ pub struct MetricSummary<'a> {
     /// counts useful work.
     pub worst_seed: u64,
     /// The number of seeds in each of some bins of equal width, from `min` to `max`.
+    #[doc(hidden)]
     pub histogram: Vec<u64>,
 }
 
@@ -63,7 +66,9 @@ impl MetricSamples {
         sorted.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
         let at = |ppm| quantile(&sorted, ppm).map(|(value, _)| *value);
         let [min, max] = [at(0)?, at(1_000_000)?];
-        let worst = if USEFUL_WORK.iter().any(|word| name.contains(word)) { min } else { max };
+        let is_more_better = name.split('_').any(|word| MORE_IS_BETTER.contains(&word))
+            || ALSO_BETTER_IF_MORE.contains(&name);
+        let worst = if is_more_better { min } else { max };
         let mut histogram = vec![0; HISTOGRAM_BINS];
         for (value, _) in &sorted {
             // If all values are equal, the quotient is not a number and the bin is 0.
@@ -98,7 +103,9 @@ mod tests {
         let latency = samples.summarise("write_p99").unwrap();
         assert_eq!((latency.min, latency.p50, latency.max, latency.worst_seed), (1.0, 2.0, 9.0, 3));
         assert_eq!([latency.histogram[0], latency.histogram[3], latency.histogram[23]], [2, 1, 2]);
-        assert_eq!(samples.summarise("throughput").unwrap().worst_seed, 5);
+        for name in ["throughput", "health", "log_ratio"] {
+            assert_eq!(samples.summarise(name).unwrap().worst_seed, 5);
+        }
         assert_eq!(samples.summarise("rows_unacked").unwrap().worst_seed, 3);
     }
 }

@@ -25,7 +25,7 @@ use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::critical_path::{TaskDelay, Wait};
+use crate::critical_path::TaskDelay;
 use crate::draw::hash_pair;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::unsupported;
@@ -165,7 +165,9 @@ impl Cpus {
         env.stats.record_cpu_work_kind(work.kind);
         self.acquire_thread(env, host, thread);
         let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
-        env.trace(|tracer| tracer.add_service(ticket, Wait::Computing, work.kind, demand_ns));
+        env.trace(|tracer| {
+            tracer.add_work(ticket, self.thread_name(host, thread), work.kind, demand_ns)
+        });
         self.cores.submit_work(env, host, thread, ticket, demand_ns);
         Some(ticket)
     }
