@@ -43,6 +43,8 @@ test("the trace processor finds hosts, threads and flows, and no error", async (
   assert.ok(flows[0] > run.measures.frames / 2);
   const [{ check, at_ns }] = run.violations;
   assert.deepEqual(await query(`select name from slice where category = 'violation' and abs(ts - ${at_ns}) <= 1`), [check]);
+  const peak = await query("select cast(max(value) as int) from counter join counter_track t on t.id = track_id where name glob 'disk used*'");
+  assert.deepEqual(peak, [String(run.measures.disk_used_max)]);
 });
 
 test("work on many threads is read without an error", async () => {
