@@ -56,6 +56,8 @@ pub(crate) fn stop_tracing(end: Time) -> Option<TimeBreakdown> {
 }
 
 /// Calls `act` if the run is traced. `act` must not call a waker.
+// Sweeps are not traced, so callers are optimised for not getting here.
+#[cold]
 #[inline(never)]
 pub(crate) fn with_tracer<T>(act: impl FnOnce(&mut Tracer) -> T) -> Option<T> {
     // A waker may be called while the thread exits.

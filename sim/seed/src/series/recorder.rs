@@ -105,7 +105,7 @@ impl SeriesRecorder {
     }
 
     /// A packet waits `queued_ns` for a link from `host`, which then transmits until `busy_until`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn on_packet(
         &mut self,
         now: Time,

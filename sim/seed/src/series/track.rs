@@ -4,8 +4,9 @@ use crate::Time;
 
 /// A series has between half this many buckets and this many, unless the run is very short.
 pub(super) const BUCKETS_MAX: usize = 512;
-/// Widths are powers of two, so that finding a bucket is a shift. The first is about 2 ms.
-const FIRST_WIDTH_BITS: u32 = 21;
+/// Widths are powers of two, so that finding a bucket is a shift. The first is about 8 ms: each
+/// narrower one would cost every seed another merge of all its series.
+const FIRST_WIDTH_BITS: u32 = 23;
 
 /// The width of the buckets of a run that ends at `end`, as a power of two.
 pub(super) fn width_bits_for(end: Time) -> u32 {
@@ -50,14 +51,15 @@ impl<B: Bucket> Track<B> {
 
     #[cold]
     fn widen(&mut self) {
-        let merged_len = self.buckets.len().div_ceil(2);
-        for index in 0..merged_len {
-            self.buckets.swap(index, 2 * index);
-            if let Ok([bucket, next]) = self.buckets.get_disjoint_mut([index, 2 * index + 1]) {
-                bucket.merge(next);
-            }
-        }
-        self.buckets.truncate(merged_len);
+        let mut merged = Vec::with_capacity(self.buckets.capacity().min(BUCKETS_MAX));
+        let (pairs, odd) = self.buckets.as_chunks_mut();
+        merged.extend(pairs.iter_mut().map(|[bucket, next]| {
+            let mut bucket = std::mem::take(bucket);
+            bucket.merge(next);
+            bucket
+        }));
+        merged.extend_from_slice(odd);
+        self.buckets = merged;
         self.width_bits += 1;
     }
 
@@ -139,8 +141,18 @@ impl Counter {
     }
 
     /// Adds `weight` for each nanosecond from `from` up to `to`.
-    #[inline]
-    fn add_span(&mut self, mut from: Time, to: Time, weight: u64) {
+    #[inline(always)]
+    fn add_span(&mut self, from: Time, to: Time, weight: u64) {
+        // Nearly every packet and disk job takes this path.
+        if (from ^ to) >> self.0.width_bits == 0 {
+            self.add(to, (to - from).saturating_mul(weight));
+        } else {
+            self.add_long_span(from, to, weight);
+        }
+    }
+
+    #[inline(never)]
+    fn add_long_span(&mut self, mut from: Time, to: Time, weight: u64) {
         self.0.at(to, Sum::default);
         let bits = self.0.width_bits;
         while from < to {
@@ -191,7 +203,7 @@ impl Occupancy {
         self.until
     }
 
-    #[inline]
+    #[inline(always)]
     fn change(&mut self, now: Time, taken: u64, until: Time) {
         if self.taken > 0 && self.until > self.since {
             self.counter.add_span(self.since, now.min(self.until), self.taken);

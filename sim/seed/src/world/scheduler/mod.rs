@@ -86,7 +86,8 @@ impl Scheduler {
     #[inline]
     pub fn trace(&self, report: impl FnOnce(&mut Tracer)) {
         if self.is_traced {
-            with_tracer(|tracer| report(tracer.at(self.now)));
+            let now = self.now;
+            with_tracer(move |tracer| report(tracer.at(now)));
         }
     }
 
@@ -166,11 +167,11 @@ impl Scheduler {
 /// Requests.
 impl Scheduler {
     /// Creates a pending request for the current task.
-    #[inline]
+    #[inline(always)]
     pub fn open_request(&mut self, host: usize, reason: WaitReason) -> Ticket {
         let task = self.current_task.unwrap_or(u64::MAX);
         let ticket = self.requests.insert(host, task, RequestState::Pending(reason));
-        self.trace(|tracer| tracer.on_request(ticket, host, reason.traced_as()));
+        self.trace(move |tracer| tracer.on_request(ticket, host, reason.traced_as()));
         ticket
     }
 
@@ -186,7 +187,7 @@ impl Scheduler {
     }
 
     /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
-    #[inline]
+    #[inline(always)]
     pub fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         if self.is_traced {
             self.complete_traced_request(ticket, outcome);
@@ -196,6 +197,7 @@ impl Scheduler {
     }
 
     #[cold]
+    #[inline(never)]
     fn complete_traced_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         let cause_of = |tracer: &mut Tracer| tracer.on_complete(ticket);
         with_cause(self.now, cause_of, || self.complete_and_wake(ticket, outcome));
