@@ -201,8 +201,10 @@ const logCount = async (page, id = "count") => parseInt((await page.textContent(
 visit("100,000 log lines are all there, scroll, and follow the visible range", longLogs, async (page) => {
   await press(page, "0");
   assert.equal(await page.textContent("#log-count"), "100,000 of 100,000 lines");
+  // The curves are above both.
+  await page.$eval("#picture", (picture) => picture.scrollIntoView());
   const [lanes, logs] = [await page.locator("#lanes").boundingBox(), await page.locator("#log-lines").boundingBox()];
-  assert.ok(lanes.height > 100 && logs.height > 150 && logs.y + logs.height <= 900, "the lanes and the logs fit one screen");
+  assert.ok(lanes.y >= 0 && lanes.height > 100 && logs.height > 150 && logs.y + logs.height <= 900, "the lanes and the logs fit one screen");
   assert.match((await logLines(page))[0], /^INFO request 0 served/);
   await page.$eval("#log-lines", (pane) => (pane.scrollTop = pane.scrollHeight));
   await drawn(page);
