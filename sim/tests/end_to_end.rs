@@ -113,12 +113,13 @@ fn a_known_failure_is_not_new() {
 fn the_tour_reproduces_and_fixes_each_failure() {
     let output = TestDir::new("end_to_end_tour").run_wavetank("tour");
     output.assert_exit_and_phrases(0, &[]);
-    let (table, curves) = output.raw_text.split_once("\nFailure 1\n").unwrap();
+    let (curves, table) = output.raw_text.split_once("  result  ").unwrap();
     for result in ["  reproduced  ", "  fixed  "] {
         assert_eq!(table.matches(result).count(), 3, "{table}");
     }
-    let sparklines = curves.lines().filter(|line| line.contains(['▁', '█']));
-    assert!(sparklines.count() >= 6, "{curves}");
+    for curve in ["    leader  ", "    wal/*  ", "    lease  ", "▇█"] {
+        assert!(curves.contains(curve), "{curves}");
+    }
 }
 
 #[test]

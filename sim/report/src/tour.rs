@@ -1,4 +1,4 @@
-//! The output of `tour`: a table with each failure scenario above its fix, their curves, the timeline
+//! The output of `tour`: the curves of each failure, a table with each above its fix, the timeline
 //! of the first failure, and the commands to try next. No scenario is hard-coded: the settings that a fix
 //! changes come from comparing both files, and every value is a metric of the runs.
 
@@ -18,8 +18,8 @@ use crate::table::{render_table, truncate_line, wrap_text};
 const PREFERRED_METRICS: [&str; 5] =
     ["leader_changes", "no_leader_total", "lease_gap_max", "wal_bytes_max", "write_p99"];
 const CHARTS_PER_FAILURE: usize = 2;
-/// The maximum number of lines in the timeline.
-const TIMELINE_LINES_MAX: usize = 10;
+/// The lines of the timeline that are left, if the tour is to fit one screen.
+const TIMELINE_LINES_MAX: usize = 7;
 /// The maximum number of settings listed per row.
 const SETTINGS_PER_ROW_MAX: usize = 2;
 /// The width at which text wraps, in characters.
@@ -43,16 +43,13 @@ pub fn render_tour(session: &Session, result: &TourResult) -> String {
         "Wavetank runs real node code in virtual time, on simulated disks, networks and clocks. Each \
          failure below is reproduced with seed {seed}, and then run again with the setting that fixes it."
     );
-    let title = |(number, stop): (usize, &TourStop)| {
-        format!("  {number}. {}\n", stop.failing_run.scenario.head.title.0)
+    let introduce = |(number, stop): (usize, &TourStop)| {
+        format!("{number}. {}\n{}", stop.failing_run.scenario.head.title.0, render_curves(stop))
     };
-    let titles: String = (1..).zip(stops).map(title).collect();
+    let failures: String = (1..).zip(stops).map(introduce).collect();
     let timeline = RunReport::new(session, &first.name, first, &stops[0].failing_run.outcome);
     let mut text = wrap_text(&about, 0, WRAP_WIDTH);
-    text.push_str(&format!("\n{titles}\n{}", render_tour_table(stops, &columns)));
-    for (number, stop) in (1..).zip(stops) {
-        text.push_str(&format!("\nFailure {number}\n{}", render_curves(stop)));
-    }
+    text.push_str(&format!("\n{failures}\n{}", render_tour_table(stops, &columns)));
     if let Some(timeline) = timeline.render_timeline(TIMELINE_LINES_MAX) {
         text.push_str(&format!("\nFailure 1 in detail\n{timeline}"));
     }

@@ -373,8 +373,8 @@ fn tour_shows_each_scenario_above_its_fix_and_suggests_commands() {
     let timeline = text.lines().skip_while(|l| !l.starts_with("  timeline ")).skip(1);
     assert_eq!(
         timeline.take_while(is_timeline_row).count(),
-        15 + 1,
-        "expected 15 lines and a legend\n{text}"
+        7 + 1,
+        "expected 7 lines and a legend\n{text}"
     );
     assert_eq!(extract_commands(&text).len(), 3, "{text}");
     assert!(text.lines().count() <= 48, "{text}");
