@@ -55,6 +55,8 @@ pub mod progress;
 pub mod reference;
 pub mod run;
 #[cfg(feature = "full")]
+pub mod run_json;
+#[cfg(feature = "full")]
 pub mod show;
 pub mod shrink;
 #[cfg(feature = "full")]

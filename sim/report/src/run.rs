@@ -4,14 +4,15 @@
 pub mod breakpoint;
 pub(crate) mod curves;
 pub(crate) mod death;
+mod faults;
 pub mod files;
 #[cfg(feature = "full")]
 pub mod gdb;
 mod html;
 pub(crate) mod idle;
-pub mod json;
 pub mod labels;
 pub mod logs;
+pub mod metrics;
 pub mod progress;
 mod record;
 mod relevance;

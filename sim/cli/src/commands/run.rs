@@ -33,11 +33,11 @@ use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
 use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
-use report::run::json::JsonExtras;
 use report::run::labels::HostLabels;
 use report::run::text::Diagnosis;
 use report::run::text::{MetricFilter, RunReport};
 use report::run::why::{Why, render_why_section};
+use report::run_json::JsonExtras;
 use report::terminal::{print_stderr, print_stdout};
 
 use super::cause;
@@ -228,7 +228,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
                 cause: cause.as_ref(),
             };
             let (fix, replay) = (fix_run.as_ref(), replay.as_ref());
-            print_stdout(&report::run::json::render_json(&scenario, &run, fix, replay, extras));
+            print_stdout(&report::run_json::render_json(&scenario, &run, fix, replay, extras));
         }
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {

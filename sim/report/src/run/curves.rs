@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use host::human::{format_bytes, format_percent, format_significant, format_thousands};
 use kernel::internal::{Quantity, RunSeries, Series, SeriesUnit};
-use kernel::scenario::{Scenario, Symptom};
+use kernel::scenario::Scenario;
 
-use super::text::listed_metrics;
+use super::metrics::{listed_metrics, symptom_metrics};
 pub(crate) use sparklines::{SparklineRun, render_sparklines};
 
 /// How many charts are shown without being asked for.
@@ -146,15 +146,6 @@ fn raise_to(values: &mut Vec<Option<f64>>, others: &[Option<f64>]) {
 
 pub(crate) fn title_of(quantity: Quantity) -> &'static str {
     QUANTITIES.iter().find(|(of, ..)| *of == quantity).expect("every quantity has a title").1
-}
-
-/// The metrics in a scenario's symptoms.
-pub(crate) fn symptom_metrics(scenario: &Scenario) -> impl Iterator<Item = &str> {
-    let symptoms = scenario.shows.iter().flat_map(|shows| &shows.symptoms);
-    symptoms.filter_map(|(_, symptom)| match symptom {
-        Symptom::Measured { name, .. } => Some(name.as_str()),
-        Symptom::Violates(_) => None,
-    })
 }
 
 pub(crate) fn quantity_of_metric(metric: &str) -> Option<Quantity> {

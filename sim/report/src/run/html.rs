@@ -16,8 +16,10 @@ use crate::html::{
     Html, HtmlPage, VerdictSeverity, copyable_command, escaped_text, preformatted, sortable_number,
     sortable_table,
 };
-use crate::run::record::{RunRecording, faults_with_end_times};
-use crate::run::text::{RunReport, fault_table_cells, listed_metrics};
+use crate::run::faults::faults_with_end_times;
+use crate::run::metrics::listed_metrics;
+use crate::run::record::RunRecording;
+use crate::run::text::{RunReport, fault_table_cells};
 use crate::run::timeline;
 use crate::text::{format_seconds, truncate_with_ellipsis};
 

@@ -16,7 +16,6 @@ pub use history::JepsenHistory;
 pub use perfetto::PerfettoWriter;
 pub use recording::RunRecording;
 use spans::SpanBuilder;
-pub use spans::faults_with_end_times;
 
 use kernel::error::Error;
 

@@ -15,7 +15,6 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::claims::SimulatedQuantity;
 use kernel::draw::RandomStreams;
 use kernel::evidence::{CheckEvidence, NoteKind};
 use kernel::internal::{RunSeries, TimeBreakdown};
@@ -27,8 +26,8 @@ use kernel::result::reported_notes;
 
 use kernel::scenario::{Scenario, Symptom};
 
-use super::curves::symptom_metrics;
 use super::labels::HostLabels;
+use super::metrics::symptom_metrics;
 
 use crate::html::VerdictSeverity;
 use crate::run::death;
@@ -103,31 +102,6 @@ pub enum MetricFilter {
     Listed,
     /// As many of those as let the report fit one screen. The plan and the timeline are cut too.
     OneScreen,
-}
-
-/// Returns the metrics that a scenario lists: its columns, and those used by its symptoms and
-/// claims.
-pub fn listed_metrics(scenario: &Scenario) -> Vec<&str> {
-    let mut names: Vec<&str> = scenario.columns.iter().map(String::as_str).collect();
-    for (_, symptom) in scenario.shows.iter().flat_map(|shows| &shows.symptoms) {
-        if let Symptom::Measured { name, .. } = symptom {
-            names.push(name);
-        }
-    }
-    for row in &scenario.claims.rows {
-        match &row.simulated {
-            SimulatedQuantity::Measure(name, _) => names.push(name),
-            SimulatedQuantity::Order(of, _) => {
-                names.extend(
-                    of.iter().filter(|(other, _)| other.is_none()).map(|(_, n)| n.as_str()),
-                );
-            }
-            SimulatedQuantity::Setting(_) => {}
-        }
-    }
-    let mut seen = BTreeSet::new();
-    names.retain(|name| seen.insert(*name));
-    names
 }
 
 /// Whether the digest is shown.

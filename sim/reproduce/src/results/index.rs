@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
-use report::run::text::listed_metrics;
+use report::run::metrics::listed_metrics;
 use report::table::truncate_line;
 
 use super::markdown::markdown_table;

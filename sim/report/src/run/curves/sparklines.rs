@@ -9,7 +9,7 @@ use kernel::outcome::Outcome;
 
 use super::{ChartChoice, format_millis, format_value, held_by_any, held_share};
 use crate::glossary::checked_glossary_term;
-use crate::run::record::faults_with_end_times;
+use crate::run::faults::faults_with_end_times;
 use crate::table::{render_table, truncate_line};
 
 /// The columns that all runs share.

@@ -5,7 +5,7 @@ use kernel::outcome::Outcome;
 use serde::Serialize;
 
 use crate::run::curves::{ChartChoice, PROMINENT_CHARTS, choose_charts};
-use crate::run::record::faults_with_end_times;
+use crate::run::faults::faults_with_end_times;
 use crate::run::text::RunReport;
 
 /// More faults than this would shade the whole plot.

@@ -19,8 +19,9 @@ use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause
 use kernel::outcome::OutcomeWithEvidence;
 use serde::Serialize;
 
-use super::spans::{HostSpan, SpanKind, faults_with_end_times};
+use super::spans::{HostSpan, SpanKind};
 use crate::run::curves::title_of;
+use crate::run::faults::faults_with_end_times;
 use crate::run::text::fault_table_cells;
 use kernel::error::Error;
 

@@ -11,10 +11,6 @@ use host::Event;
 use kernel::Time;
 use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
 use kernel::observe::{Actor, BusyReason, ObservedActivity};
-use kernel::outcome::Outcome;
-use kernel::plan::FiredFault;
-
-use crate::run::idle::heal_time;
 
 /// The maximum number of open spans. Beyond it, a new operation's span is closed immediately.
 const OPEN_SPANS_MAX: usize = 100_000;
@@ -72,15 +68,6 @@ pub fn is_covered_by_span(activity: &ObservedActivity<'_>) -> bool {
     let ObservedActivity::Event { event, .. } = *activity else { return false };
     let client_event = (event as &dyn Any).downcast_ref();
     matches!(client_event, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
-}
-
-/// Returns the faults that fired, each with the time at which it ended.
-pub fn faults_with_end_times(outcome: &Outcome) -> impl Iterator<Item = (&FiredFault, Time)> {
-    let last_ns = heal_time(outcome).unwrap_or(outcome.virtual_ns);
-    outcome.fired.iter().filter(|fault| !fault.hosts.is_empty()).map(move |fault| {
-        let due_ns = if fault.lasts == 0 { last_ns } else { fault.at.saturating_add(fault.lasts) };
-        (fault, due_ns.min(last_ns).max(fault.at))
-    })
 }
 
 impl SpanBuilder {

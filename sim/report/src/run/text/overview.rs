@@ -10,14 +10,12 @@ use kernel::scenario::Symptom;
 
 use super::failure::SCREEN_LINES;
 use super::{
-    DigestVisibility, MetricFilter, RunReport, evidence, listed_metrics, notes, verdict_label,
-    violation_message,
+    DigestVisibility, MetricFilter, RunReport, evidence, notes, verdict_label, violation_message,
 };
 use crate::glossary::{checked_glossary_term, require_defined_headings};
-use crate::run::curves::{
-    PROMINENT_CHARTS, SparklineRun, choose_charts, render_sparklines, symptom_metrics,
-};
+use crate::run::curves::{PROMINENT_CHARTS, SparklineRun, choose_charts, render_sparklines};
 use crate::run::labels::HostLabels;
+use crate::run::metrics::{listed_metrics, symptom_metrics};
 use crate::run::timeline::{TIMELINE_LEGEND_INDENT, TIMELINE_LINES_MAX};
 use crate::table::{render_table, table_row, with_row_notes};
 

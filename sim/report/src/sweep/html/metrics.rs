@@ -4,7 +4,7 @@ use kernel::sweep::tally::MetricSummary;
 
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{Html, copyable_command, escaped_text, sortable_number, sortable_table};
-use crate::run::text::listed_metrics;
+use crate::run::metrics::listed_metrics;
 use crate::sweep::summary::SweepSummary;
 use crate::text::{count_with_noun, format_quantity};
 

@@ -9,8 +9,8 @@ use kernel::result::SeedResult;
 use kernel::scenario::Scenario;
 use serde::Serialize;
 
-use super::why::{ResourceUse, resource_use};
 use crate::cause::{self, CauseReportJson};
+use crate::run::why::{ResourceUse, resource_use};
 
 /// The large fields that are included only on request.
 #[derive(Clone, Copy)]
