@@ -92,6 +92,7 @@ struct LatencyMetrics {
     /// Whether the operation that returns next was printed only at its completion, so that it seems to
     /// take no time.
     is_next_return_untimed: bool,
+    has_untimed_write: bool,
     command_runs: CommandRuns,
 }
 
@@ -127,12 +128,6 @@ impl WriteOutageTracker {
     fn on_invoke(&mut self, at: Time) {
         self.writes_in_flight += 1;
         self.current_started_at.get_or_insert(at);
-    }
-
-    /// Undoes the [`Self::on_invoke`] that has just happened.
-    fn forget_invocation(&mut self, at: Time) {
-        self.writes_in_flight -= 1;
-        self.current_started_at.take_if(|since| *since == at && self.writes_in_flight == 0);
     }
 
     fn on_return(&mut self, at: Time, acknowledged: bool) {
@@ -197,11 +192,8 @@ impl LatencyMetrics {
         let is_timed = !std::mem::take(&mut self.is_next_return_untimed);
         let invoked = self.in_flight.remove(&op);
         if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
-            if is_timed {
-                self.outage.on_return(at, outcome == OpOutcome::Ok);
-            } else {
-                self.outage.forget_invocation(at);
-            }
+            self.outage.on_return(at, outcome == OpOutcome::Ok);
+            self.has_untimed_write |= !is_timed;
             self.writes_failed_or_unknown += u64::from(outcome != OpOutcome::Ok);
         }
         match outcome {
@@ -252,6 +244,8 @@ impl LatencyMetrics {
             metric::count("writes_failed", self.writes_failed_or_unknown),
         ]);
         let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
+        // Untimed writes show an outage only by failing, so a zero would not mean that there was none.
+        let outage = outage.filter(|ns| *ns > 0 || !self.has_untimed_write);
         out.extend(outage.map(|value| metric::time("no_ack_max", value)));
         let median = |name| out.iter().find(|m| m.name == name).map_or(0, |m| m.value);
         let end = self.load_ended_at.unwrap_or(now);
