@@ -22,7 +22,7 @@ use host::unit::DurationRange;
 use programs::internal::ClientSettings;
 use programs::{Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener};
 use seed::event::OpOutcome;
-use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
+use seed::internal::{ObservedAttempt, OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
@@ -353,5 +353,10 @@ impl WorkloadRun for ClientProgramLoad {
     fn open_request(&self, client_number: u64, now_ns: u64) -> Option<OpenRequest> {
         let transcript = lock(&self.clients).get(&client_number)?.current_run.clone()?;
         lock(&transcript).open_request(now_ns)
+    }
+
+    fn take_unprinted_attempt(&self, client_number: u64, now_ns: u64) -> Option<ObservedAttempt> {
+        let transcript = lock(&self.clients).get(&client_number)?.current_run.clone()?;
+        lock(&transcript).take_unprinted_attempt(now_ns)
     }
 }

@@ -10,7 +10,7 @@ use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::{HistoryEvent, ProgramEvent, Request};
 use seed::event::OpOutcome;
-use seed::internal::{ProbeStage, ServiceEvent};
+use seed::internal::{ObservedAttempt, ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
 /// Records one run of a client.
@@ -49,6 +49,13 @@ impl HistoryRecorder {
     pub(crate) fn record_wait(&self, request: String, waited_ns: u64) {
         if self.is_load {
             self.client.host.emit(ServiceEvent::Waited { request, waited_ns });
+        }
+    }
+
+    /// Records when an operation of the load phase was tried, if its invocation is unknown.
+    pub(crate) fn record_attempt(&self, attempt: ObservedAttempt, is_printed: bool) {
+        if self.is_load {
+            self.client.host.emit(ServiceEvent::Attempted { attempt, is_printed });
         }
     }
 

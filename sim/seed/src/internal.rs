@@ -86,6 +86,19 @@ pub struct OpenRequest {
     pub waited_ns: u64,
 }
 
+/// The requests that a client that prints no invocations has sent since its previous operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ObservedAttempt {
+    /// The virtual time of the first one.
+    pub began_ns: u64,
+    pub ended_ns: u64,
+    /// How much of that time, counted from its end, the client certainly waited. In the rest it may
+    /// have retried, or done something else.
+    pub waited_ns: u64,
+    /// Whether the client printed nothing about it, although its command failed or no server answered.
+    pub has_failed_silently: bool,
+}
+
 /// A variation of a seed that a check needs to tell a bug from a property of the test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ControlRun {
@@ -160,6 +173,14 @@ host::events! {
             /// For how long.
             waited_ns: u64,
         } => Fine, "has waited {waited_ns} ns for {request}";
+        /// A client that prints no invocations has tried an operation.
+        Attempted = "attempted" {
+            /// When.
+            attempt: ObservedAttempt = untold,
+            /// Whether the client's next event is that operation. If not, its command or the load
+            /// has ended first.
+            is_printed: bool = untold,
+        } => Fine, "has tried an operation";
         /// A request from the load phase is still open `settle` after all faults were healed.
         StayedBlocked = "stayed_blocked" {
             /// The request.

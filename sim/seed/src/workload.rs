@@ -14,7 +14,7 @@ use host::settings::Setting;
 use host::{Host, Members};
 
 use crate::event::{ClientEvent, OpOutcome};
-use crate::internal::{FirstStart, OpenRequest, ProbeStage};
+use crate::internal::{FirstStart, ObservedAttempt, OpenRequest, ProbeStage};
 use crate::mask::SkippedOps;
 use crate::observe::ObservedActivity;
 use crate::shared::RunHandle;
@@ -122,6 +122,11 @@ pub trait WorkloadRun: Send + Sync {
     /// The oldest open request of a client of the load phase that may wait without a timeout.
     #[doc(hidden)]
     fn open_request(&self, _client_number: u64, _now_ns: u64) -> Option<OpenRequest> {
+        None
+    }
+    /// The requests that a client has sent since the last operation that it printed in the short form.
+    #[doc(hidden)]
+    fn take_unprinted_attempt(&self, _client_number: u64, _now_ns: u64) -> Option<ObservedAttempt> {
         None
     }
     /// Whether a workload of the load phase also has a `prepare`.

@@ -7,6 +7,7 @@ mod experiment;
 mod habits;
 mod ledger;
 mod programs;
+mod short_form;
 
 use serde_json::Value;
 

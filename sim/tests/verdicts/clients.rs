@@ -276,6 +276,20 @@ fn workload_that_breaks_without_a_fault_does_not_pass() {
 }
 
 #[test]
+fn default_check_tells_a_hang_from_a_wait_for_an_item() {
+    let dir = TestDir::new("default_stall");
+    dir.write_scenario(IDLE_COMMAND, "");
+    for (first, blocked, code) in [("write", "read", 6), ("enqueue", "dequeue", 0)] {
+        let done = sequential_history(&[(first, "1", "1"), (blocked, "null", "1")]);
+        let open = history_event_json("invoke", 0, blocked, "null");
+        dir.write_client_script(&[as_strs(&done), vec![&open]].concat(), &[]);
+        let script = fs::read_to_string(dir.0.join("client.sh")).unwrap();
+        dir.write_file("client.sh", &script.replace("else :", "sleep 1000\nelse :"));
+        dir.run_wavetank("run test.toml --set think=0ns").assert_exit_and_phrases(code, &[]);
+    }
+}
+
+#[test]
 fn known_client_mistake_still_fails_a_sweep() {
     let dir = TestDir::new("known");
     dir.write_client_script(&["{'f': 'write'}"], &[])

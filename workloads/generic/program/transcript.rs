@@ -9,7 +9,7 @@ use judge::Datum;
 use judge::recorded::{JepsenEvent, JepsenEventType};
 use programs::internal::{ServerContacts, ServerWait};
 use programs::{OutputLine, Request};
-use seed::internal::OpenRequest;
+use seed::internal::{ObservedAttempt, OpenRequest};
 
 use super::activity::Activity;
 use super::line::{PrintedOperation, parse_operation_line};
@@ -20,6 +20,9 @@ const QUOTED_CHARS_MAX: usize = 200;
 
 /// Shorter waits for a server are not reported.
 const REPORTED_WAIT_MIN_NS: u64 = 10_000_000;
+
+/// At the end of the load, some request is nearly always in flight. A shorter one is not a stall.
+const UNPRINTED_ATTEMPT_MIN_NS: u64 = 100_000_000;
 
 const BUFFERED_OUTPUT_HINT: &str = "\
     an invocation and its completion arrived in one write, so their times are unknown; stdout is \
@@ -50,6 +53,8 @@ pub(super) struct ClientOutputRecorder {
     /// succeeds.
     invalid_last_line: Option<(String, String)>,
     has_rejected_line: bool,
+    /// The attempt behind the last operation in the short form, and the write that printed it.
+    last_attempt: Option<(OutputWriteId, ObservedAttempt)>,
 }
 
 impl ClientOutputRecorder {
@@ -70,6 +75,7 @@ impl ClientOutputRecorder {
             open_operations,
             invalid_last_line: None,
             has_rejected_line: false,
+            last_attempt: None,
         }
     }
 
@@ -87,11 +93,7 @@ impl ClientOutputRecorder {
                     self.record_event(entry, (line.is_stdout, line.write)).map(|()| true)
                 }
                 Some(PrintedOperation::ShortForm { request, status, output }) => {
-                    let wait = self.contacts.take_longest_wait();
-                    if let Some(wait) = wait.filter(|wait| wait.waited_ns >= REPORTED_WAIT_MIN_NS) {
-                        self.recorder
-                            .record_wait(format!("`{}`", request.describe()), wait.waited_ns);
-                    }
+                    self.record_times_of(&request, (line.is_stdout, line.write));
                     self.activity.on_completion(&request, status, &output);
                     self.last_op_id += 1;
                     self.recorder.record_whole_operation(self.last_op_id, request, status, output);
@@ -114,6 +116,13 @@ impl ClientOutputRecorder {
         if let Some((line, why)) = self.invalid_last_line.take().filter(|_| code == 0) {
             self.reject_line(line, why);
         }
+        // After its last operation, a command that succeeds may only be saying goodbye.
+        let now_ns = self.recorder.now_ns();
+        if let Some(attempt) = self.take_unfinished_attempt(Some(now_ns), code != 0)
+            && (attempt.has_failed_silently || !self.activity.prints_operations)
+        {
+            self.recorder.record_attempt(attempt, false);
+        }
         self.activity.on_exit();
         for OpenOperation { pending, .. } in std::mem::take(&mut self.open_operations).into_values()
         {
@@ -135,6 +144,52 @@ impl ClientOutputRecorder {
             OpenRequest { text: format!("a request to {server}"), waited_ns }
         };
         Some(request).filter(|request| request.waited_ns >= REPORTED_WAIT_MIN_NS)
+    }
+
+    /// The stalled operation that the end of the load interrupts, if the client prints no invocations.
+    pub(super) fn take_unprinted_attempt(&self, now_ns: u64) -> Option<ObservedAttempt> {
+        // A client that is not waiting is between two retries, or has nothing left to do.
+        let ended_ns = self.contacts.current_wait(now_ns).map(|_| now_ns);
+        let attempt = self.take_unfinished_attempt(ended_ns, false)?;
+        (attempt.ended_ns - attempt.began_ns >= UNPRINTED_ATTEMPT_MIN_NS).then_some(attempt)
+    }
+
+    /// The requests since the last operation. Without `ended_ns`, they end with the last one.
+    fn take_unfinished_attempt(
+        &self,
+        ended_ns: Option<u64>,
+        has_command_failed: bool,
+    ) -> Option<ObservedAttempt> {
+        let times = self.contacts.take_request_times();
+        let (began_ns, last_request_ns) = times.filter(|_| !self.activity.prints_invocations)?;
+        let ended_ns = ended_ns.unwrap_or(last_request_ns);
+        // An open wait proves nothing, since some messages get no reply.
+        let has_failed_silently = has_command_failed
+            || (self.contacts.unanswered().is_some() && !self.contacts.is_any_answering());
+        let waited_ns = if has_failed_silently { ended_ns - began_ns } else { 0 };
+        Some(ObservedAttempt { began_ns, ended_ns, waited_ns, has_failed_silently })
+    }
+
+    /// Records what the client's connections show of an operation that it prints in the short form.
+    fn record_times_of(&mut self, request: &Request, write: OutputWriteId) {
+        let wait_ns = self.contacts.take_longest_wait().map_or(0, |wait| wait.waited_ns);
+        if wait_ns >= REPORTED_WAIT_MIN_NS {
+            self.recorder.record_wait(format!("`{}`", request.describe()), wait_ns);
+        }
+        // If output is buffered, any line of the write may be the one that took the time.
+        let shared = self.last_attempt.filter(|(last_write, _)| *last_write == write);
+        let attempt = shared.map_or_else(|| self.take_printed_attempt(wait_ns), |(_, it)| it);
+        self.last_attempt = Some((write, attempt));
+        self.recorder.record_attempt(attempt, true);
+    }
+
+    fn take_printed_attempt(&self, wait_ns: u64) -> ObservedAttempt {
+        let ended_ns = self.recorder.now_ns();
+        let first_request_ns = self.contacts.take_request_times().map_or(ended_ns, |it| it.0);
+        // A wait from before the previous line may be that of another thread, or of a subscription.
+        let waited_ns = wait_ns.min(ended_ns - first_request_ns);
+        let began_ns = first_request_ns.min(ended_ns - wait_ns);
+        ObservedAttempt { began_ns, ended_ns, waited_ns, has_failed_silently: false }
     }
 
     fn reject_line(&mut self, line: String, why: String) {

@@ -11,12 +11,7 @@
 //! operation that a client prints only when it completes has no latency. A run of a client's command
 //! counts as an operation only if the client prints none, or if it fails without saying so.
 //!
-//! `no_ack_max` is the longest outage as users see it: the longest time in which writes were
-//! requested and none was acknowledged. It runs from the first request after the previous
-//! acknowledgement, through failures and the pauses after them, to the next acknowledgement. If
-//! there is none, it runs to the end of the load phase, or to the last failure if no client tried
-//! again. Time without any demand does not count. A record counts as requested from the moment it
-//! is submitted to its producer.
+//! `outage` defines `no_ack_max`.
 //!
 //! `no_ack_cut_off`, `writes_cut_off` and `reads_cut_off` report what the end of the load phase
 //! interrupted, by the rules of `common::cut_off`.
@@ -27,9 +22,10 @@ use events::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::internal::{CommandRuns, OperationClass};
+use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, ServiceEvent};
 use seed::registry::CheckDefinition;
 
+use super::outage::WriteOutageTracker;
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
@@ -92,65 +88,9 @@ struct LatencyMetrics {
     /// Whether the operation that returns next was printed only at its completion, so that it seems to
     /// take no time.
     is_next_return_untimed: bool,
-    has_untimed_write: bool,
+    /// What the connections of a program show of that operation.
+    next_attempt: Option<ObservedAttempt>,
     command_runs: CommandRuns,
-}
-
-/// Tracks the longest period in which writes were requested and none was acknowledged.
-#[derive(Default)]
-struct WriteOutageTracker {
-    /// The number of writes in flight.
-    writes_in_flight: u64,
-    /// Records in producers' queues, which are not yet part of a write.
-    queued_records: u64,
-    /// The start of the current outage. A failed write does not end an outage.
-    current_started_at: Option<Time>,
-    /// The time at which the last write completed, with any outcome.
-    last_completed_at: Time,
-    longest: Option<Time>,
-    finished: FinishedWaits,
-}
-
-impl WriteOutageTracker {
-    fn has_pending_writes(&self) -> bool {
-        self.writes_in_flight > 0 || self.queued_records > 0
-    }
-
-    fn on_records_queued(&mut self, at: Time, records: u64) {
-        self.queued_records += records;
-        self.current_started_at.get_or_insert(at);
-    }
-
-    fn on_records_dequeued(&mut self, records: u64) {
-        self.queued_records = self.queued_records.saturating_sub(records);
-    }
-
-    fn on_invoke(&mut self, at: Time) {
-        self.writes_in_flight += 1;
-        self.current_started_at.get_or_insert(at);
-    }
-
-    fn on_return(&mut self, at: Time, acknowledged: bool) {
-        self.writes_in_flight = self.writes_in_flight.saturating_sub(1);
-        self.last_completed_at = at;
-        if acknowledged {
-            self.longest = self.longest_until(at);
-            self.finished.record(self.current_started_at.unwrap_or(at), at);
-            self.current_started_at = self.has_pending_writes().then_some(at);
-        }
-    }
-
-    /// Returns the longest outage up to time `at`, including the current one, or `None` if no write
-    /// was requested.
-    fn longest_until(&self, at: Time) -> Option<Time> {
-        self.longest.max(self.current_until(at))
-    }
-
-    /// Returns the length of the current outage at time `at`, if there is one.
-    fn current_until(&self, at: Time) -> Option<Time> {
-        let at = if self.has_pending_writes() { at } else { self.last_completed_at };
-        self.current_started_at.map(|since| at.saturating_sub(since))
-    }
 }
 
 /// Returns the mean of `samples`, or `None` if it is empty.
@@ -191,9 +131,12 @@ impl LatencyMetrics {
     fn on_return(&mut self, at: Time, op: (usize, u64), outcome: OpOutcome) {
         let is_timed = !std::mem::take(&mut self.is_next_return_untimed);
         let invoked = self.in_flight.remove(&op);
-        if matches!(invoked, Some((Some(TimedOpKind::Write), _))) {
+        let kind = invoked.and_then(|(kind, _)| kind);
+        if !is_timed {
+            self.on_untimed_return(at, op.0, kind, outcome);
+        }
+        if kind == Some(TimedOpKind::Write) {
             self.outage.on_return(at, outcome == OpOutcome::Ok);
-            self.has_untimed_write |= !is_timed;
             self.writes_failed_or_unknown += u64::from(outcome != OpOutcome::Ok);
         }
         match outcome {
@@ -215,6 +158,32 @@ impl LatencyMetrics {
             }
             OpOutcome::Fail => self.failures += 1,
             OpOutcome::Unknown => self.unknown_outcomes += 1,
+        }
+    }
+
+    fn on_untimed_return(
+        &mut self,
+        at: Time,
+        host: usize,
+        kind: Option<TimedOpKind>,
+        outcome: OpOutcome,
+    ) {
+        let instant = ObservedAttempt {
+            began_ns: at,
+            ended_ns: at,
+            waited_ns: 0,
+            has_failed_silently: false,
+        };
+        let attempt = self.next_attempt.take().unwrap_or(instant);
+        let faults = if kind == Some(TimedOpKind::Write) {
+            self.outage.on_write_attempt(host, attempt);
+            &mut self.faults_since_write
+        } else {
+            self.outage.on_other_attempt(host, attempt);
+            &mut self.faults_since_read
+        };
+        if outcome == OpOutcome::Ok {
+            faults.on_success(attempt.began_ns);
         }
     }
 
@@ -243,9 +212,7 @@ impl LatencyMetrics {
             metric::count("unfinished", unfinished.count() as u64),
             metric::count("writes_failed", self.writes_failed_or_unknown),
         ]);
-        let outage = self.outage.longest_until(self.load_ended_at.unwrap_or(now));
-        // Untimed writes show an outage only by failing, so a zero would not mean that there was none.
-        let outage = outage.filter(|ns| *ns > 0 || !self.has_untimed_write);
+        let outage = self.outage.longest_if_known(self.load_ended_at.unwrap_or(now));
         out.extend(outage.map(|value| metric::time("no_ack_max", value)));
         let median = |name| out.iter().find(|m| m.name == name).map_or(0, |m| m.value);
         let end = self.load_ended_at.unwrap_or(now);
@@ -278,7 +245,7 @@ impl LatencyMetrics {
 }
 
 impl Check for LatencyMetrics {
-    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent, HistoryEvent);
+    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent, HistoryEvent, ServiceEvent);
 
     fn observe(
         &mut self,
@@ -305,9 +272,21 @@ impl Check for LatencyMetrics {
             None if let Some(event) = observed.get() => {
                 self.is_next_return_untimed = matches!(event, HistoryEvent::Reported { .. });
             }
+            None if let Some(ServiceEvent::Attempted { attempt, is_printed }) = observed.get() => {
+                if *is_printed {
+                    self.next_attempt = Some(*attempt);
+                } else {
+                    self.outage.on_other_attempt(observed.host, *attempt);
+                }
+            }
             None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
             None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
             None => {
+                if let (Some(KernelEvent::Crashed { .. } | KernelEvent::PowerLost { .. }), None) =
+                    (observed.get(), self.load_ended_at)
+                {
+                    self.outage.on_killed(observed.host, observed.at);
+                }
                 self.faults_since_write.observe(observed);
                 self.faults_since_read.observe(observed);
                 if let Some(count) = producer::submitted_record_count(observed) {
@@ -408,20 +387,6 @@ mod tests {
         assert_eq!(metric_value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
         check.on_invoke(700, (9, 3), "put");
         assert_eq!(metric_value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
-    }
-
-    #[test]
-    fn queued_records_count_as_pending_writes() {
-        let mut outage = WriteOutageTracker::default();
-        outage.on_records_queued(100, 5);
-        outage.on_records_dequeued(2);
-        outage.on_invoke(110);
-        outage.on_return(120, true);
-        assert_eq!(outage.longest_until(1_000), Some(880), "three records are still queued");
-        outage.on_records_dequeued(3);
-        outage.on_invoke(500);
-        outage.on_return(510, true);
-        assert_eq!(outage.longest_until(1_000), Some(390));
     }
 
     #[test]

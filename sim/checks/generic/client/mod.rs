@@ -2,6 +2,7 @@
 
 // Shared by the checks below.
 pub(crate) mod history;
+mod outage;
 
 cfg_if! {
     if #[cfg(all())] {

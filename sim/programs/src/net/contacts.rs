@@ -43,8 +43,17 @@ struct Contacts {
     has_queried_dns: bool,
     may_have_saved_reply: bool,
     longest_wait: Option<ServerWait>,
+    /// The times of the first and the last request since `take_request_times`.
+    request_times_ns: Option<(u64, u64)>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
+}
+
+impl Contacts {
+    fn on_request(&mut self, now_ns: Option<u64>) {
+        let Some(now_ns) = now_ns else { return };
+        self.request_times_ns.get_or_insert((now_ns, now_ns)).1 = now_ns;
+    }
 }
 
 /// A time in which a client waited for a server.
@@ -121,12 +130,18 @@ impl ServerContacts {
         self.0.lock().longest_wait.take()
     }
 
+    /// When the client first and last sent a SYN, data or a datagram since the last call.
+    pub fn take_request_times(&self) -> Option<(u64, u64)> {
+        self.0.lock().request_times_ns.take()
+    }
+
     /// Records that the client sends a SYN.
     pub(super) fn connect(&self, host: &Host, server: SocketAddr) -> Contact {
         let mut contacts = self.0.lock();
         let id = contacts.next_connection_id;
         contacts.next_connection_id += 1;
         let waiting_since_ns = host.virtual_time_ns();
+        contacts.on_request(waiting_since_ns);
         let connection = Connection { server, waiting_since_ns, has_had_reply: false };
         contacts.connections.insert(id, connection);
         contacts.last_responses.insert(server, Response::NoConnection);
@@ -142,8 +157,10 @@ impl ServerContacts {
         self.0.lock().has_queried_dns = true;
     }
 
-    pub(super) fn on_datagram_sent(&self, server: SocketAddr) {
-        self.0.lock().last_responses.insert(server, Response::NoReply);
+    pub(super) fn on_datagram_sent(&self, host: &Host, server: SocketAddr) {
+        let mut contacts = self.0.lock();
+        contacts.on_request(host.virtual_time_ns());
+        contacts.last_responses.insert(server, Response::NoReply);
     }
 
     pub(super) fn on_datagram_received(&self, server: SocketAddr) {
@@ -179,8 +196,10 @@ impl Contact {
     }
 
     pub fn on_request(&self) {
-        if let Some(connection) = self.contacts.0.lock().connections.get_mut(&self.id) {
-            connection.waiting_since_ns = self.host.virtual_time_ns();
+        let (mut contacts, now_ns) = (self.contacts.0.lock(), self.host.virtual_time_ns());
+        contacts.on_request(now_ns);
+        if let Some(connection) = contacts.connections.get_mut(&self.id) {
+            connection.waiting_since_ns = now_ns;
         }
     }
 

@@ -97,7 +97,7 @@ impl Socket {
             }
             return;
         }
-        network.contacts.iter().for_each(|log| log.on_datagram_sent(to));
+        network.contacts.iter().for_each(|log| log.on_datagram_sent(&network.host, to));
         let Route::Host(peer) = route(&network.host, to.ip()) else { return };
         let fields = [header.hop_limit, header.traffic_class];
         let packet = Bytes::from([&from.port().to_be_bytes(), &fields, &data[..]].concat());

@@ -28,6 +28,13 @@ impl Engine {
             let event = ServiceEvent::Waited { request: text, waited_ns };
             self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
         }
+        let nodes = self.run_handle.world().env.hosts.node_indices().len();
+        for (n, (workload, _)) in self.config.client_workloads.iter().enumerate() {
+            if let Some(attempt) = workload.take_unprinted_attempt(n as u64, now) {
+                let event = ServiceEvent::Attempted { attempt, is_printed: false };
+                self.run_handle.emit_event(&mut self.run_handle.world(), nodes + n, &event);
+            }
+        }
     }
 
     /// The requests that were already old at `load_ended_at`, and are still open.

@@ -17,6 +17,7 @@ pub(crate) mod node_tests;
 mod node_verdict;
 mod prepare;
 mod record;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod verdict;

@@ -195,28 +195,4 @@ impl ClientHistory {
             self.record(host, at_ns, &HistoryEvent::Invoked { id: u64::MAX, request });
         }
     }
-
-    /// Returns the time at which operations stopped succeeding, if none succeeded in the second
-    /// half of the load phase.
-    pub(super) fn no_success_since(&self, load_ended_ns: Time) -> Option<Time> {
-        let is_load = |run: &ClientCommandRun| !run.is_read_back_phase && !run.is_probe;
-        let load =
-            self.operations.iter().filter(|op| is_load(&self.command_runs[op.client_run_index]));
-        // Failure is a normal response to a cas, a dequeue, a lock or a transaction.
-        let is_plain = |op: &RecordedOperation| {
-            matches!(op.request.f.as_str(), "read" | "get" | "write" | "put")
-        };
-        let is_answered = |op: &&RecordedOperation| {
-            op.outcome == JepsenEventType::Ok
-                || (op.outcome == JepsenEventType::Fail && !is_plain(op))
-        };
-        let last_answer =
-            load.clone().filter(is_answered).filter_map(|op| op.completion_position).max()?;
-        let unanswered = load.filter(|op| {
-            !is_answered(op) && op.completion_position.is_none_or(|at| at > last_answer)
-        });
-        let since_ns = unanswered.map(|op| op.invocation_position.max(last_answer).at_ns).min()?;
-        let began_ns = self.command_runs.first()?.start_position.at_ns;
-        (load_ended_ns.saturating_sub(since_ns) > since_ns - began_ns).then_some(since_ns)
-    }
 }

@@ -16,6 +16,7 @@ use super::initial::unwritten_register_reads;
 use super::level::RequiredGuarantee;
 use super::prepare::PreparedHistory;
 use super::record::ClientHistory;
+use super::stall::StallDetector;
 use crate::common::availability::Availability;
 
 /// The maximum number of search steps for one history, which take a few seconds.
@@ -30,6 +31,7 @@ pub(super) struct HistoryVerdict {
     is_implicitly_enabled: bool,
     first_failed_read_back: Option<FailedReadBack>,
     availability: Availability,
+    stalls: StallDetector,
     pub(super) evidence: CheckEvidence,
     pub(super) compared_count: u64,
     pub(super) kind: Option<ViolationKind>,
@@ -56,6 +58,7 @@ impl HistoryVerdict {
             is_implicitly_enabled: false,
             first_failed_read_back: None,
             availability: Availability::default(),
+            stalls: StallDetector::default(),
             evidence: CheckEvidence::default(),
             compared_count: 0,
             kind: None,
@@ -84,6 +87,7 @@ impl HistoryVerdict {
 
     pub(super) fn observe(&mut self, observed: &ObservedEvent<'_>) {
         self.availability.observe(observed);
+        self.stalls.observe(observed);
         if let Some(event) = observed.get::<HistoryEvent>() {
             self.history.record(observed.host, observed.at, event);
         } else if let Some(event) = observed.get() {
@@ -100,11 +104,10 @@ impl HistoryVerdict {
     pub(super) fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
         let evidence = self.evidence.clone();
         // The final fault restarts a hung server, so the read-back would not reveal the hang.
-        let stalled =
-            view.phase_times().load_ended.and_then(|ended| self.history.no_success_since(ended));
-        if let Some(since) =
-            stalled.filter(|_| !view.faults_had_effect() && !self.is_implicitly_enabled)
-        {
+        let stalled = view.phase_times().load_ended.and_then(|ended| {
+            self.stalls.stalled_since(&self.history, ended, self.is_implicitly_enabled)
+        });
+        if let Some(since) = stalled.filter(|_| !view.faults_had_effect()) {
             return evidence.with_vacuity_reason(format!(
                 "no operation succeeded from {} to the end of the load, though no fault was injected; did \
                  the server hang or exit?",
