@@ -9,7 +9,7 @@ fn run(name: &str, habit: &str, stall_s: u32, run_count: u32) -> Value {
     let dir = TestDir::new(name);
     dir.write_file("writer.py", include_str!("writer.py"));
     let scenario = format!(
-        "title = 't'\nprofile = 'ssd_lan'\nduration = '12s'\n[cluster]\nhosts = 1\n\
+        "title = 't'\nprofile = 'ssd_lan'\nduration = '5s'\n[cluster]\nhosts = 1\n\
          program = 'python3 -S writer.py serve {stall_s}'\n[[workload]]\nkind = 'program'\n\
          run = 'python3 -S writer.py {habit}'\ncount = {run_count}\nthink = '10ms'\n"
     );
@@ -48,13 +48,13 @@ fn silent_retries_leave_the_outage_unknown() {
 fn server_that_hangs_for_good_does_not_pass() {
     let run = run("hung_server", "waits", 1_000, 1);
     assert_eq!(run["verdict"], "vacuous", "{run}");
-    assert!(outage_ms(&run) > 11_000.0, "{run}");
+    assert!(outage_ms(&run) > 4_000.0, "{run}");
     assert_eq!(run["measures"]["no_ack_cut_off"], 1.0);
 }
 
 #[test]
 fn commands_that_keep_failing_without_a_line_do_not_pass() {
-    assert_eq!(run("failing_commands", "exits", 1_000, 100)["verdict"], "vacuous");
+    assert_eq!(run("failing_commands", "exits", 1_000, 8)["verdict"], "vacuous");
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub struct CommandOutput {
     pub exit_code: i32,
     pub raw_text: String,
     pub collapsed_text: String,
+    stdout: Vec<u8>,
 }
 
 impl CommandOutput {
@@ -54,12 +55,18 @@ impl TestDir {
             .env("WAVETANK_STATE", self.0.join("state"))
             .output()
             .unwrap();
-        let raw_text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let raw_text = String::from_utf8([&output.stdout[..], &output.stderr].concat()).unwrap();
         let collapsed_text = raw_text.split_whitespace().collect::<Vec<_>>().join(" ");
-        CommandOutput { exit_code: output.status.code().unwrap(), raw_text, collapsed_text }
+        CommandOutput {
+            exit_code: output.status.code().unwrap(),
+            raw_text,
+            collapsed_text,
+            stdout: output.stdout,
+        }
     }
 
+    /// Parses stdout alone, since a run that is slow reports its progress on stderr.
     pub fn run_json(&self, line: &str) -> Vec<Value> {
-        parse_json_lines(self.run_wavetank(line).raw_text.as_bytes())
+        parse_json_lines(&self.run_wavetank(line).stdout)
     }
 }
