@@ -21,6 +21,12 @@ fn outage_ms(run: &Value) -> f64 {
     run["measures"]["no_ack_max"].as_f64().unwrap_or_else(|| panic!("{run}"))
 }
 
+/// A run is also vacuous if all its commands fail, so the verdict alone would not show the stall.
+fn assert_stalled(run: &Value) {
+    assert_eq!(run["verdict"], "vacuous", "{run}");
+    assert!(run.to_string().contains("no operation succeeded from"), "{run}");
+}
+
 #[test]
 fn write_that_hangs_is_an_outage_but_a_pause_is_not() {
     let hung = run("hung_write", "waits", 2, 1);
@@ -47,14 +53,14 @@ fn silent_retries_leave_the_outage_unknown() {
 #[test]
 fn server_that_hangs_for_good_does_not_pass() {
     let run = run("hung_server", "waits", 1_000, 1);
-    assert_eq!(run["verdict"], "vacuous", "{run}");
+    assert_stalled(&run);
     assert!(outage_ms(&run) > 4_000.0, "{run}");
     assert_eq!(run["measures"]["no_ack_cut_off"], 1.0);
 }
 
 #[test]
 fn commands_that_keep_failing_without_a_line_do_not_pass() {
-    assert_eq!(run("failing_commands", "exits", 1_000, 8)["verdict"], "vacuous");
+    assert_stalled(&run("failing_commands", "exits", 1_000, 8));
 }
 
 #[test]
