@@ -116,7 +116,7 @@ impl ClientOutputRecorder {
         if let Some((line, why)) = self.invalid_last_line.take().filter(|_| code == 0) {
             self.reject_line(line, why);
         }
-        // After its last operation, a command that succeeds may only be saying goodbye.
+        // After its last operation, a command that succeeds may only be closing its session.
         let now_ns = self.recorder.now_ns();
         if let Some(attempt) = self.take_unfinished_attempt(Some(now_ns), code != 0)
             && (attempt.has_failed_silently || !self.activity.prints_operations)

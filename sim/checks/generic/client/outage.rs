@@ -7,8 +7,8 @@
 //!
 //! The short form does not say when a write began, so the outage lies between two bounds. The lower one
 //! counts printed failures, failed commands and waits for a reply. The upper one takes every request of a
-//! client that writes for a write. The metric is the upper bound, so that no limit holds wrongly, and is
-//! absent if the bounds are far apart.
+//! client that writes for a write. The metric is the upper bound, so that `<=` cannot hold wrongly. It
+//! is absent if the bounds are far apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -39,8 +39,8 @@ impl StallDetector {
 
     /// Returns the time at which operations stopped succeeding, if that is in the first half of the load.
     ///
-    /// A scenario that has the check only by default need not be a test of its operations, so with
-    /// `needs_proof`, an early failure that nobody retried or a wait for a lock or an item is no stall.
+    /// A scenario that has the check only by default may not be meant to test its operations. It sets
+    /// `needs_proof`, which ignores an early failure without a retry, and a wait for a lock or an item.
     pub(super) fn stalled_since(
         &self,
         history: &ClientHistory,
