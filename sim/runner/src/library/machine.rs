@@ -111,8 +111,38 @@ impl Library {
         Ok(profile)
     }
 
-    /// Parses the profile file with this name or path. `key` is the key of `doc` that refers to it.
+    /// Reads a profile file, with the constants that it inherits through `like`.
     fn load_profile_file(
+        &self,
+        doc: &TomlDoc,
+        key: &str,
+        name: &str,
+    ) -> Result<TomlDoc, LoadError> {
+        let profile = self.parse_profile_file(doc, key, name)?;
+        self.with_inherited_constants(profile)
+    }
+
+    fn with_inherited_constants(&self, mut profile: TomlDoc) -> Result<TomlDoc, LoadError> {
+        const LIKE: &str = "profile.like";
+        let Some(name) = scalar_value(&profile, LIKE) else { return Ok(profile) };
+        let base = self.parse_profile_file(&profile, LIKE, &name)?;
+        if base.get(LIKE).is_some() {
+            return Err(error_at_key(
+                &profile,
+                LIKE,
+                format!("`{name}` has `like` itself; name the profile that it inherits from"),
+            ));
+        }
+        if let Some(measured) = base.get("profile.measured") {
+            profile.set_if_absent("profile.measured", measured.clone());
+        }
+        profile.remove(LIKE);
+        profile.add_missing_tables(base, "profile");
+        Ok(profile)
+    }
+
+    /// Parses the profile file with this name or path. `key` is the key of `doc` that refers to it.
+    fn parse_profile_file(
         &self,
         doc: &TomlDoc,
         key: &str,
