@@ -117,6 +117,56 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     ),
     ("writes_failed", "count", "Writes that failed or whose outcome is unknown to the client."),
     (
+        "calm_write_p50",
+        "ms",
+        "The median latency of the writes in calm parts of the load. After a fault, a restart or a \
+         transfer of leadership, the load is calm again when as much time as the fault lasted and \
+         another 2 s have passed, and an operation has succeeded."
+    ),
+    ("calm_write_p99", "ms", "The 99th percentile of the latency that `calm_write_p50` measures."),
+    ("calm_write_max", "ms", "The maximum of the latency that `calm_write_p50` measures."),
+    (
+        "calm_read_p50",
+        "ms",
+        "The median latency of the reads in calm parts of the load; see `calm_write_p50`."
+    ),
+    ("calm_read_p99", "ms", "The 99th percentile of the latency that `calm_read_p50` measures."),
+    (
+        "calm_timeouts",
+        "count",
+        "Operations in calm parts of the load that got no response in time; see `calm_write_p50`."
+    ),
+    (
+        "slowdowns",
+        "count",
+        "Warnings that latency or throughput has drifted under a steady load, or has not come back \
+         after the faults."
+    ),
+    (
+        "outage_after_fault_max",
+        "ms",
+        "The longest time without a successful write after a fault had ended, and after the last \
+         node had begun to listen, become ready or been elected. Only writes that were invoked \
+         after the fault count."
+    ),
+    (
+        "unexplained_elections",
+        "count",
+        "Losses of a leader in calm parts of the load, after the first 2 s; see `calm_write_p50`. \
+         Unlike in `needless_elections`, a slow disk or link is an explanation."
+    ),
+    (
+        "unexplained_lease_losses",
+        "count",
+        "Leases that ran out in calm parts of the load; see `unexplained_elections`."
+    ),
+    (
+        "unexplained_isr_shrinks",
+        "count",
+        "How often a partition lost an in-sync replica in calm parts of the load; see \
+         `unexplained_elections`."
+    ),
+    (
         "no_ack_max",
         "ms",
         "The longest time during which clients were waiting and no write or record batch was \

@@ -63,6 +63,9 @@ const COMMAND_RUN_OP_KIND: &str = "run";
 /// A command whose first runs all fail before they reach any server is broken, whatever the faults.
 const FAILED_STARTS_MAX: u64 = 3;
 
+/// Starting a command costs CPU time, and waiting does not.
+const SOAK_PAUSE: Duration = Duration::from_secs(2);
+
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run a command repeatedly, and again after the final fault. The operations that it \
     prints are checked.";
@@ -266,9 +269,9 @@ impl WorkloadRun for ClientProgramLoad {
                 client.host.clock().sleep(self.params.delay).await;
             }
             let mut failed_starts = 0;
-            for run in
-                self.with_state(&client, |state| state.next_load_run)..self.load_run_count(&client)
-            {
+            let first_run = self.with_state(&client, |state| state.next_load_run);
+            let renewed_count = if client.is_load_renewed() { first_run } else { 0 };
+            for run in first_run..self.load_run_count(&client) + renewed_count {
                 if client.is_stopping() {
                     return;
                 }
@@ -296,6 +299,7 @@ impl WorkloadRun for ClientProgramLoad {
                     }
                 }
                 let pause = sample_duration(self.params.think, &mut client.host.rng("load", run));
+                let pause = if client.is_soaking() { pause.max(SOAK_PAUSE) } else { pause };
                 client.host.clock().sleep(pause).await;
             }
         })

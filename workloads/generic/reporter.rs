@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use judge::Datum;
 use judge::recorded::JepsenEventType;
+use programs::internal::ReplyEvent;
 use programs::{HistoryEvent, ProgramEvent, Request};
 use seed::event::OpOutcome;
 use seed::internal::{ObservedAttempt, ProbeStage, ServiceEvent};
@@ -57,6 +58,11 @@ impl HistoryRecorder {
         if self.is_load {
             self.client.host.emit(ServiceEvent::Attempted { attempt, is_printed });
         }
+    }
+
+    /// Records why the operation or the run that ends next does not succeed.
+    pub(crate) fn record_problem(&self, problem: ReplyEvent) {
+        self.client.host.emit(problem);
     }
 
     pub(crate) fn record_exit(&self, code: i32) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use host::tcp::TcpSocket;
 use host::{Addr, DeliveryMode, Host, IoClass, Receiver, Sender};
+use programs::internal::{ReplyMonitor, ServerProblem};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
 
@@ -219,6 +220,10 @@ pub(crate) struct ServiceConnection {
     receiver: Receiver,
     protocol: WireProtocol,
     read_buffer: BytesMut,
+    host: Host,
+    monitor: ReplyMonitor,
+    /// How the server did not serve the last request, if the connection shows that.
+    problem: Option<ServerProblem>,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
 }
@@ -240,6 +245,9 @@ impl ServiceConnection {
             receiver,
             protocol,
             read_buffer: BytesMut::new(),
+            host: host.clone(),
+            monitor: ReplyMonitor::default(),
+            problem: None,
             is_closed: false,
         })
     }
@@ -250,8 +258,32 @@ impl ServiceConnection {
         &mut self,
         request: ServiceRequest<'_>,
     ) -> Result<ServiceResponse, String> {
+        self.problem = None;
+        let result = self.exchange(request).await;
+        match &result {
+            Err(why) if why.is_empty() => {
+                let now_ns = self.now_ns();
+                self.problem = self.problem.take().or(self.monitor.on_close(now_ns));
+            }
+            Err(_) => self.problem = Some(ServerProblem::Error("sends a malformed reply".into())),
+            Ok(_) => {}
+        }
+        result
+    }
+
+    /// How the server did not serve the last call, which has ended or has been given up.
+    pub(crate) fn take_problem(&mut self) -> Option<ServerProblem> {
+        self.problem.take().or_else(|| self.monitor.silence(self.now_ns()))
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.host.virtual_time_ns().unwrap_or_default()
+    }
+
+    async fn exchange(&mut self, request: ServiceRequest<'_>) -> Result<ServiceResponse, String> {
         let disconnected = |_| String::new();
         let mut bytes = Bytes::from(self.protocol.encode(request));
+        self.monitor.on_request(self.now_ns(), &bytes);
         while !bytes.is_empty() {
             let burst = bytes.split_to(self.socket.next_burst_len(bytes.len()));
             self.sender.send(IoClass("client"), burst.into()).await.map_err(disconnected)?;
@@ -278,7 +310,9 @@ impl ServiceConnection {
             }
             match self.receiver.recv().await.map_err(disconnected)? {
                 Some(more) => {
-                    more.parts().for_each(|part| self.read_buffer.extend_from_slice(part))
+                    more.parts().for_each(|part| self.read_buffer.extend_from_slice(part));
+                    let problem = self.monitor.on_reply(self.now_ns(), &self.read_buffer);
+                    self.problem = self.problem.take().or(problem);
                 }
                 None => closed = true,
             }

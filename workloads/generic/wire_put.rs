@@ -78,6 +78,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
 
+/// In a renewed load, a client waits long enough to tell a slow reply from none.
+const RENEWED_LOAD_TIMEOUT: Duration = Duration::from_secs(11);
+
 pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
     let client_count = params.clients;
     let new_load = move || WirePutLoad {
@@ -186,13 +189,17 @@ impl WorkloadRun for WirePutLoad {
             let reporter = HistoryRecorder::start_run(&client, false);
             let mut connection =
                 WireClient::new(&client, reporter, params, params.home_host(&client));
-            if params.swarm {
+            if client.is_load_renewed() {
+                connection.timeout = params.within.max(RENEWED_LOAD_TIMEOUT);
+            } else if params.swarm {
                 connection = connection.with_adaptive_timeout(mix.timeout_min);
             }
             stagger_start(&client, Duration::from_millis(20)).await;
             let mut script = Script::default();
+            let soak_mix = mix.for_soak(params);
             for op in (client.index..params.count).step_by(params.clients as usize) {
                 let mut rng = client.host.rng("load", op);
+                let mix = if client.is_soaking() { &soak_mix } else { mix };
                 let step = script.next(mix, clock.now().since(started_at), &mut rng);
                 if !client.skips_op(op) {
                     self.write(&client, &mut connection, op, &step).await;

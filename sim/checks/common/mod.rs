@@ -12,6 +12,7 @@ pub(crate) mod metric;
 #[cfg(feature = "elections")]
 pub(crate) mod node;
 pub(crate) mod operation;
+pub(crate) mod operation_log;
 pub(crate) mod phase;
 pub(crate) mod rule;
 pub(crate) mod statistics;

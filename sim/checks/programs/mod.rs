@@ -9,6 +9,7 @@ cfg_if! {
         mod no_corruption_reported;
         mod no_process_crash;
         mod sanitizer;
+        mod service_healthy;
         mod service_recovers;
         mod test_setup;
         mod unanswered;

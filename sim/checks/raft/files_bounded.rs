@@ -1,9 +1,11 @@
 //! The check behind `wal_bounded` and `snapshots_bounded`: the files in one directory of a node never
 //! exceed a size. It is sampled when a log segment is created and when a snapshot becomes durable.
+//! For a node without the Raft driver, the exact peak is compared at the end.
 
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 
 use crate::common::entry::parse_positive_argument;
 use crate::common::node::node_name;
@@ -22,13 +24,25 @@ pub(super) fn make_check(
 ) -> Result<Box<dyn Check>, String> {
     let example = format!("{}(2MB)", files.check);
     let max_size = parse_positive_argument(argument, "size", &example, parse_size)?;
-    Ok(Box::new(FilesBounded { files, max_size, compared_count: 0 }))
+    Ok(Box::new(FilesBounded { files, max_size, compared_count: 0, has_driver: false }))
+}
+
+/// A bound on something that the run did not measure would pass whatever the nodes did.
+pub(super) fn evidence_of_bound(check: &str, is_measured: bool, why_not: &str) -> CheckEvidence {
+    let evidence = CheckEvidence::default();
+    if is_measured {
+        evidence
+    } else {
+        evidence.with_vacuity_reason(format!("`{check}` measured nothing: {why_not}"))
+    }
 }
 
 struct FilesBounded {
     files: BoundedFiles,
     max_size: Size,
     compared_count: u64,
+    /// Whether a node runs the Raft driver, whose events say when to sample.
+    has_driver: bool,
 }
 
 impl FilesBounded {
@@ -57,6 +71,7 @@ impl Check for FilesBounded {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
+        self.has_driver = true;
         match observed.get() {
             Some(RaftEvent::WalRolled { .. } | RaftEvent::SnapshotFinished { .. }) => {
                 self.compared_count += 1;
@@ -65,6 +80,22 @@ impl Check for FilesBounded {
             }
             _ => Ok(()),
         }
+    }
+
+    fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        let peak = |node| Some((view.peak_of_directory(node, self.files.directory)?.bytes, node));
+        let largest = (0..view.node_count()).filter_map(peak).max().filter(|_| !self.has_driver);
+        let Some((bytes, node)) = largest else { return Conclusion::Holds };
+        self.compared_count = 1;
+        self.check_size(node, bytes).map_or_else(Conclusion::Violated, |()| Conclusion::Holds)
+    }
+
+    fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {
+        let BoundedFiles { check, directory, .. } = self.files;
+        let why = format!(
+            "no node has files in `{directory}`. Bound `disk_used_max` in `check.bounds` instead"
+        );
+        evidence_of_bound(check, self.has_driver || self.compared_count > 0, &why)
     }
 }
 
@@ -83,7 +114,12 @@ mod tests {
 
     #[test]
     fn log_may_reach_but_not_exceed_limit() {
-        let check = FilesBounded { files: LOG_FILES, max_size: Size(2_000_000), compared_count: 0 };
+        let check = FilesBounded {
+            files: LOG_FILES,
+            max_size: Size(2_000_000),
+            compared_count: 0,
+            has_driver: true,
+        };
         check.check_size(1, 2_000_000).unwrap();
         let finding = check.check_size(1, 2_000_096).unwrap_err();
         assert_eq!(

@@ -10,10 +10,12 @@
 use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, parse_positive_argument};
 use crate::common::node::node_name;
+use crate::raft::files_bounded::evidence_of_bound;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "the data that a node has queued for one peer never exceeds the size in parentheses",
@@ -49,6 +51,14 @@ impl Check for PeerQueueBounded {
     hears!(RaftEvent; no entries);
     compares!(|check| check.compared_count);
     violation_code!("over_limit");
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        evidence_of_bound(
+            "in_flight_bounded",
+            !view.runs_programs(),
+            "it cannot see inside a program",
+        )
+    }
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.compared_count +=

@@ -18,10 +18,12 @@ use raft_driver::internal::RaftAudit;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
+use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_invariant, parse_positive_argument};
 use crate::common::node::node_name;
+use crate::raft::files_bounded::evidence_of_bound;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "a node never has more tasks, or more requests waiting for a proposal or read, than the \
@@ -83,6 +85,14 @@ impl WaitersBounded {
 impl Check for WaitersBounded {
     compares!(|check| check.compared_count);
     violation_code!("over_limit");
+
+    fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {
+        evidence_of_bound(
+            "waiters_bounded",
+            !view.runs_programs(),
+            "it cannot see inside a program",
+        )
+    }
 
     fn ignores(&self, event: &dyn host::Event) -> bool {
         let event: &dyn Any = event;

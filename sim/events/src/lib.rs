@@ -10,6 +10,7 @@ mod history;
 mod log;
 mod names;
 mod program;
+mod reply;
 mod role;
 
 pub use assertion::{Assertion, AssertionEvent, AssertionKind};
@@ -18,4 +19,5 @@ pub use history::{HistoryEvent, Request};
 pub use log::{LogLine, LogSink, LogSource};
 pub use names::{signal_name, syscall_name};
 pub use program::{PartialLineEvent, ProgramEvent, SanitizerEvent};
+pub use reply::{ReplyEvent, ReplyMonitor, ServerProblem};
 pub use role::RoleEvent;

@@ -97,7 +97,7 @@ pub use syscall::table::markdown as syscall_table;
 /// What only Wavetank's own crates use. It may change in any version.
 #[doc(hidden)]
 pub mod internal {
-    pub use events::reports_corruption;
+    pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 
     pub use crate::launch::{ClientSettings, ImageSettings};
     pub use crate::net::contacts::{ServerContacts, ServerWait};

@@ -10,14 +10,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use seed::digest::DigestEntry;
-use seed::internal::{TimeBreakdown, try_run};
-use seed::observe::RunObservers;
+use seed::internal::TimeBreakdown;
 use seed::outcome::{OutcomeWithEvidence, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
-use crate::internal::{idle_observer, run_seed};
+use crate::internal::{run_seed, run_seed_with_breakdown};
 use crate::session::Session;
 use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
@@ -77,9 +76,7 @@ impl DiffSide {
     fn run_untraced(&self, session: &Session) -> Result<Option<OutcomeWithEvidence>, Error> {
         let DiffSide::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
-        let observers = RunObservers { observer: Some(idle_observer()), reached_ns: None };
-        let run = try_run(scenario, session.registry, &options, observers, None);
-        run.map(Some).map_err(|error| Error::of_run("", &error))
+        run_seed_with_breakdown(session, scenario, &options).map(Some)
     }
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number

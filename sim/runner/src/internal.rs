@@ -6,7 +6,8 @@ use host::backend::Attachment;
 use seed::internal::try_run;
 pub use seed::internal::{
     BusyThread, Lapse, LapseKind, OperationClass, OperationShares, Place, Quantity, Queue,
-    RunSeries, Series, SeriesRecorder, SeriesUnit, Share, Shares, TimeBreakdown, Wait,
+    RunSeries, SPARKLINE_LEVELS, Series, SeriesRecorder, SeriesUnit, Share, Shares, TimeBreakdown,
+    Wait,
 };
 pub use seed::internal::{
     Cancellation, Death, DeathCause, Facility, FinalLoss, IDLE_GAP_NS, RunError, SiteId, ci_weight,
@@ -60,6 +61,17 @@ pub fn run_seed_with_evidence(
 ) -> Result<OutcomeWithEvidence, Error> {
     let run = try_run(scenario, session.registry, options, Default::default(), None);
     run.map_err(|error| Error::of_run(context, &error))
+}
+
+/// Like [`run_seed_with_evidence`], with a [`TimeBreakdown`].
+pub fn run_seed_with_breakdown(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+) -> Result<OutcomeWithEvidence, Error> {
+    let observers = RunObservers { observer: Some(idle_observer()), reached_ns: None };
+    try_run(scenario, session.registry, options, observers, None)
+        .map_err(|error| Error::of_run("", &error))
 }
 
 /// The scenario with which `--scenario` has replaced the study's own.

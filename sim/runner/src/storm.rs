@@ -71,6 +71,8 @@ pub struct StormConfig {
     pub allow_stale_reads: bool,
     /// Keys of `[check]` with their values.
     pub check_table_entries: Vec<(&'static str, String)>,
+    /// Limits on metrics, such as `write_p99 <= 50ms`.
+    pub bounds: Vec<String>,
     /// More `[[fault]]` tables, in which `{duration}` is the time from boot to the end of the load.
     #[doc(hidden)]
     pub fault_tables: Vec<String>,
@@ -127,6 +129,7 @@ impl StormConfig {
             final_fault_only: false,
             allow_stale_reads: false,
             check_table_entries: Vec::new(),
+            bounds: Vec::new(),
             fault_tables: Vec::new(),
             setup_command: None,
             probe_report: ProbeReport::default(),
@@ -377,6 +380,10 @@ impl StormConfig {
                     .note("The final fault would restart a worker that is stuck.");
             }
         }
+        checks = checks.set("service_healthy", true).set_some(
+            "bounds",
+            (!self.bounds.is_empty()).then(|| Value::list(self.bounds.clone())),
+        );
         let entries = self.check_table_entries.iter();
         entries.fold(checks, |table, (key, value)| table.set_some(key, Some(value.as_str())))
     }

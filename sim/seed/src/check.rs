@@ -6,6 +6,7 @@
 //! the durability of data from the simulator, not from what a node reports.
 
 use std::any::{Any, TypeId};
+use std::ops::Range;
 use std::time::Duration;
 
 use host::{Event, Mono, Role};
@@ -14,7 +15,7 @@ use crate::Time;
 pub use crate::event::PhaseTimes;
 use crate::evidence::{CheckEvidence, ViolationKind};
 use crate::internal::{ControlResult, ControlRun};
-use crate::series::{DirectoryPeak, Quantity};
+use crate::series::{DirectoryPeak, Quantity, SeriesRecorder};
 use crate::world::{MadsimApi, World};
 
 /// An event with its time and origin, as passed to a check.
@@ -240,6 +241,31 @@ impl CheckView<'_> {
         self.world.env.faults.any_effect()
     }
 
+    /// The times in which any fault was active, the final one included, in order. The last ends at
+    /// `Time::MAX` while one is active.
+    #[doc(hidden)]
+    pub fn fault_periods(&self) -> &[Range<Time>] {
+        self.world.env.faults.periods.as_slice()
+    }
+
+    /// The series of the run so far.
+    #[doc(hidden)]
+    pub fn series(&self) -> &SeriesRecorder {
+        &self.world.env.series
+    }
+
+    /// When a node last began to listen, became ready, or was elected.
+    #[doc(hidden)]
+    pub fn last_start_step_ns(&self) -> Time {
+        self.world.network.last_listen_ns.max(self.world.env.series.last_start_step_ns())
+    }
+
+    /// Whether the nodes are programs.
+    #[doc(hidden)]
+    pub fn runs_programs(&self) -> bool {
+        self.world.supervisor.spec(0).is_some()
+    }
+
     /// Whether any client has tried to reach the host.
     #[doc(hidden)]
     pub fn was_contacted_by_client(&self, host: usize) -> bool {
@@ -426,6 +452,12 @@ pub struct CheckSettings {
     pub final_command: Option<String>,
     /// `check.service_recovers`, if it is set.
     pub service_recovers: Option<bool>,
+    /// `check.error_share`, in parts per million.
+    #[doc(hidden)]
+    pub error_share_ppm: u32,
+    /// The scenario's `settle`.
+    #[doc(hidden)]
+    pub settle: Duration,
     /// `check.allow_stale_reads`.
     pub allows_stale_reads: bool,
     /// Whether the scenario lists no checks and therefore uses its node's default checks.
@@ -538,6 +570,13 @@ pub trait Check: Send {
     /// Whether the check needs new clients to be served after the heal and after the read-back.
     #[doc(hidden)]
     fn probes_service(&self) -> bool {
+        false
+    }
+
+    /// Whether the check looks for a service that degrades. The run then watches jobs and workers at
+    /// its end, and some seeds soak.
+    #[doc(hidden)]
+    fn watches_health(&self) -> bool {
         false
     }
 

@@ -9,6 +9,7 @@
 
 mod clients;
 mod faults;
+mod long_load;
 mod phases;
 mod service;
 mod stall;
@@ -45,6 +46,7 @@ use crate::task::spawn_task;
 use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use clients::RunningClients;
+use long_load::LoadLimit;
 use stall::SuspectedDeadlock;
 use supervision::Startup;
 
@@ -112,6 +114,8 @@ pub(crate) struct EngineConfig {
     pub scenario_duration: std::time::Duration,
     /// How long clients keep running after the heal.
     pub recovery_phase_ns: Time,
+    /// How long they then soak the cluster. Zero in most seeds.
+    pub soak_ns: Time,
     pub settle_phase_ns: Time,
     /// The name of the check that needs a read-back after the final fault. `None` skips both.
     pub read_back_check_name: Option<String>,
@@ -120,6 +124,10 @@ pub(crate) struct EngineConfig {
     pub recorded_final_loss: Option<SurvivorsByHost>,
     /// Whether new clients must be served after the heal and after the read-back.
     pub probes_service: bool,
+    /// Whether the run watches jobs and workers at its end.
+    pub watches_jobs: bool,
+    /// Set in a control run that ends with this load.
+    pub renewed_load: Option<crate::internal::RenewedLoad>,
     /// Whether the run only informs the checks of another. It then does not look for crash loops.
     pub is_control_run: bool,
     /// Whether the clients only read back, as in a control run without load.
@@ -190,6 +198,12 @@ enum RunPhase {
     Recovery {
         deadline: Time,
     },
+    /// The clients continue for much longer.
+    Soak(LoadLimit),
+    IdleBeforeRenewedLoad {
+        deadline: Time,
+    },
+    RenewedLoad(LoadLimit),
     /// The load is over, but its clients continue while one of them is blocked.
     AwaitBlockedClients {
         load_ended_at: Time,

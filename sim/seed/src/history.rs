@@ -197,6 +197,10 @@ pub struct History {
     /// excluded from metrics.
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
+    /// The operations that have ended, with any outcome.
+    pub(crate) finished_op_count: u64,
+    /// How often a new client was served.
+    pub(crate) served_count: u64,
     /// The writes that have been invoked, if the first acknowledgement of one ends the run.
     pub(crate) awaited_writes: Option<BTreeSet<ClientOpId>>,
     pub(crate) idle_meter: IdleMeter,
@@ -315,6 +319,8 @@ impl History {
         let is_redundant =
             any.downcast_ref().is_some_and(|event| self.command_runs.is_redundant(host, event));
         recording::record_for_reports(world, host, event, is_redundant);
+        let is_return = matches!(any.downcast_ref(), Some(ClientEvent::Returned { .. }));
+        self.finished_op_count += u64::from(is_return && !is_redundant);
         match any.downcast_ref() {
             Some(ClientEvent::Returned { end: OpOutcome::Ok, client, op, .. })
                 if !self.in_prepare_phase =>
@@ -342,11 +348,14 @@ impl History {
         }
         if let Some(ServiceEvent::Served) = any.downcast_ref() {
             self.last_served_at = Some(world.now());
+            self.served_count += 1;
         }
         if let Some(event) = any.downcast_ref::<ReadinessEvent>() {
             self.readiness.on_event(host, event);
             if matches!(event, ReadinessEvent::Ready) {
                 world.supervisor.on_ready(host);
+                let now = world.now();
+                world.env.series.on_start_step(now);
             }
             if self.readiness.has_failed {
                 world.env.termination.request_stop();

@@ -31,7 +31,8 @@ pub use crate::scenario::details::{
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;
 pub use crate::series::{
-    DirectoryPeak, OperationClass, Quantity, RunSeries, Series, SeriesRecorder, SeriesUnit,
+    DirectoryPeak, OperationClass, Quantity, RunSeries, SPARKLINE_LEVELS, Series, SeriesRecorder,
+    SeriesUnit,
 };
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 pub use crate::trigger::TriggerSource;
@@ -42,7 +43,7 @@ pub use run_error::RunError;
 pub const PROGRAM_EXIT_KIND: &str = "exit";
 
 /// When a new client must be served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeStage {
     /// After all faults are healed, and before the final fault.
     AfterHeal,
@@ -112,7 +113,25 @@ pub enum ControlRun {
     WithFirstStart(FirstStart),
     /// That without faults, which shows whether such a start works at all.
     WithFirstStartWithoutFaults(FirstStart),
+    /// The load starts a second time, and the run ends with it.
+    WithRenewedLoad(RenewedLoad),
 }
+
+/// A second load, which shows what share of requests a service gets right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RenewedLoad {
+    /// The probe that it replaces.
+    pub stage: ProbeStage,
+    /// Whether the seed's faults come before it.
+    pub has_faults: bool,
+    /// The time without clients before it.
+    pub idle_ns: u64,
+}
+
+/// The name of the phase of a [`RenewedLoad`].
+pub const RENEWED_LOAD_PHASE: &str = "renewed_load";
+/// The name of the phase in which some seeds continue their load for minutes.
+pub const SOAK_PHASE: &str = "soak";
 
 /// How a client that cannot start twice still gets to start after the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

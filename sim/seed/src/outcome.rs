@@ -211,6 +211,8 @@ pub struct OutcomeWithEvidence {
     pub first_lossy_power_loss_at: Option<Time>,
     /// Whether a setup step or a client gave up, whatever the other clients did.
     pub(crate) has_failed_setup: bool,
+    /// How often a new client was served.
+    pub(crate) served_count: u64,
     /// What survived the final power loss.
     #[doc(hidden)]
     pub final_loss: FinalLoss,

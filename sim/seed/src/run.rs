@@ -1,5 +1,6 @@
 //! Runs one scenario with one seed and returns its outcome. No state survives a run.
 
+mod bounds;
 mod build;
 mod exit_guard;
 mod fault_effects;

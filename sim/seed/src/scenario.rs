@@ -3,6 +3,7 @@
 //! range, and records where each value came from. All errors in a file are reported together, each
 //! with its location.
 
+pub(crate) mod bounds;
 mod checks;
 pub(crate) mod details;
 mod fault_limits;

@@ -41,6 +41,8 @@ impl ScriptedFault {
         let mut scripted =
             ScriptedFault { run_handle, entry, fault, hosts, step: 0, follow_ups: Vec::new() };
         scripted.act(|fault, control, hosts| {
+            let now = control.world.now();
+            control.world.env.faults.periods.on_begin(now);
             let text = fault.begin(control, hosts);
             let event = KernelEvent::Fault { kind: kind.to_string(), text };
             control.world.env.event_outbox.push_front(hosts[0], event);
@@ -75,6 +77,10 @@ impl ScriptedFault {
 
 impl Drop for ScriptedFault {
     fn drop(&mut self) {
-        self.act(|fault, control, hosts| fault.end(control, hosts));
+        self.act(|fault, control, hosts| {
+            fault.end(control, hosts);
+            let now = control.world.now();
+            control.world.env.faults.periods.on_end(now);
+        });
     }
 }

@@ -18,6 +18,9 @@ pub use files::DirectoryPeak;
 pub(crate) use files::name_pattern;
 pub use recorder::SeriesRecorder;
 
+/// The characters with which a terminal draws a curve, from low to high.
+pub const SPARKLINE_LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
 /// What a series measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]

@@ -174,6 +174,7 @@ pub struct Client {
     pub(crate) scenario_duration: Duration,
     pub(crate) must_be_served: bool,
     pub(crate) first_start: Option<FirstStart>,
+    pub(crate) is_renewed: bool,
 }
 
 /// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
@@ -211,6 +212,7 @@ impl Client {
             scenario_duration: Duration::ZERO,
             must_be_served: false,
             first_start: None,
+            is_renewed: false,
         }
     }
 
@@ -236,6 +238,18 @@ impl Client {
     #[doc(hidden)]
     pub fn restarts_on_fresh_files(&self) -> bool {
         self.first_start == Some(FirstStart::OnFreshFiles)
+    }
+
+    /// Whether the load runs for a second time, in a control run that counts its errors.
+    #[doc(hidden)]
+    pub fn is_load_renewed(&self) -> bool {
+        self.is_renewed
+    }
+
+    /// Whether the seed's soak has begun. Its operations are limited, so the client should pace them.
+    #[doc(hidden)]
+    pub fn is_soaking(&self) -> bool {
+        self.run_handle.try_world().is_some_and(|world| world.run_status.soak_ends_at.is_some())
     }
 
     /// A random stream that is the same for all clients of this workload.

@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(crate) mod names;
 pub(crate) mod output;
 pub(crate) mod ports;
+pub(crate) mod replies;
 pub(crate) mod resource;
 pub(crate) mod runtime;
 pub(crate) mod watchdog;
@@ -27,6 +28,7 @@ use disk::Disk;
 use names::HostNames;
 use output::Output;
 use ports::Ports;
+use replies::Replies;
 use resource::Resources;
 use watchdog::Watchdog;
 
@@ -62,6 +64,8 @@ pub(crate) struct Machine {
     /// The signals for which the process has installed a handler.
     pub signal_handlers: Mutex<BTreeMap<i32, watch::Sender<()>>>,
     pub resources: Arc<Resources>,
+    /// The replies to a client's connections. A server has none.
+    pub replies: Option<Arc<Replies>>,
     /// The number of jobs in the blocking pool.
     job_count: AtomicU64,
     /// Samples the scheduling of the process.
@@ -86,6 +90,7 @@ impl Machine {
             output: Output::new(&host),
             signal_handlers: Mutex::new(BTreeMap::new()),
             resources: Arc::default(),
+            replies: (!host.name().starts_with('n')).then(|| Arc::new(Replies::new(host.clone()))),
             job_count: AtomicU64::new(0),
             rng: Mutex::new(rng),
             disk: OnceLock::new(),

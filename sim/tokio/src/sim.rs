@@ -124,6 +124,12 @@ impl Sim {
         self
     }
 
+    /// Fails a seed in which a metric exceeds a bound, such as `write_p99 <= 50ms`.
+    pub fn bound(mut self, bound: &str) -> Sim {
+        self.0.bounds.push(bound.to_string());
+        self
+    }
+
     /// Injects the default faults although the test has a script.
     pub fn with_default_faults(self) -> Sim {
         Sim(Spec { default_faults: Some(true), ..self.0 })

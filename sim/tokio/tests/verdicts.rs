@@ -196,3 +196,38 @@ fn failure_that_does_not_replay_is_reported() {
         assert_fails(sim, &["does not replay", "cold cache"]);
     }
 }
+
+/// A client that records no operations, and a server that answers every third connection with `third`.
+fn every_third_reply_is(third: &'static str) -> Sim {
+    let serve = move |_| async move {
+        let listener = TcpListener::bind("0.0.0.0:7000").await?;
+        for reply in ["HTTP/1.1 200 OK", "HTTP/1.1 200 OK", third].into_iter().cycle() {
+            let (mut stream, _) = listener.accept().await?;
+            _ = stream.read_exact(&mut [0; 5]).await;
+            _ = stream.write_all(reply.as_bytes()).await;
+        }
+        std::io::Result::Ok(())
+    };
+    let get = |_| async {
+        let mut stream = TcpStream::connect("server:7000").await?;
+        stream.write_all(b"GET /").await?;
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).await?;
+        if reply.contains("200") { Ok(()) } else { Err(reply.into()) }
+    };
+    Sim::new().host("server", serve).client(get).without_default_faults().seeds(0..1)
+}
+
+#[test]
+fn errors_without_a_fault_are_found_but_refusals_are_answers() {
+    assert_fails(every_third_reply_is("HTTP/1.1 500 Oops"), &["service_healthy", "HTTP 500"]);
+    assert_fails(every_third_reply_is(""), &["closes the connection without a reply"]);
+    every_third_reply_is("HTTP/1.1 429 Later").run();
+}
+
+#[test]
+fn bound_on_a_metric_is_enforced() {
+    let sim = || server(Bug::None).client(client).without_default_faults().seeds(0..1);
+    sim().bound("write_p50 <= 1s").run();
+    assert_fails(sim().bound("write_p50 <= 1us"), &["against the bound `write_p50 <= 1us`"]);
+}

@@ -94,6 +94,7 @@ impl ClientOutputRecorder {
                 }
                 Some(PrintedOperation::ShortForm { request, status, output }) => {
                     self.record_times_of(&request, (line.is_stdout, line.write));
+                    self.explain(status == JepsenEventType::Ok);
                     self.activity.on_completion(&request, status, &output);
                     self.last_op_id += 1;
                     self.recorder.record_whole_operation(self.last_op_id, request, status, output);
@@ -124,6 +125,7 @@ impl ClientOutputRecorder {
             self.recorder.record_attempt(attempt, false);
         }
         self.activity.on_exit();
+        self.explain(code == 0 && self.open_operations.is_empty());
         for OpenOperation { pending, .. } in std::mem::take(&mut self.open_operations).into_values()
         {
             self.activity.on_completion(&pending.request, JepsenEventType::Info, &Datum::Absent);
@@ -192,6 +194,15 @@ impl ClientOutputRecorder {
         ObservedAttempt { began_ns, ended_ns, waited_ns, has_failed_silently: false }
     }
 
+    /// Records what the connections show of an operation or a run that is about to end.
+    fn explain(&self, is_success: bool) {
+        if let Some(problem) =
+            self.contacts.take_problem(self.recorder.now_ns()).filter(|_| !is_success)
+        {
+            self.recorder.record_problem(problem);
+        }
+    }
+
     fn reject_line(&mut self, line: String, why: String) {
         if !std::mem::replace(&mut self.has_rejected_line, true) {
             self.recorder.record_invalid_line(line, why);
@@ -228,6 +239,7 @@ impl ClientOutputRecorder {
             );
         };
         let request = pending.request.clone();
+        self.explain(entry.kind == JepsenEventType::Ok);
         self.activity.on_completion(&request, entry.kind, &entry.value);
         self.recorder.record_completion(pending, entry.kind, entry.value);
         if request.f != entry.f || (entry.key.is_some() && entry.key != request.key) {

@@ -7,7 +7,7 @@ use host::{Addr, Mono};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::ProgramEvent;
-use programs::internal::reports_corruption;
+use programs::internal::{ReplyEvent, reports_corruption};
 use seed::workload::Client;
 
 use super::{RETRY_PAUSE, WirePutParams, value};
@@ -201,7 +201,16 @@ impl WireClient {
             self.report_no_response("cannot connect to");
             return SendOutcome::Unsent;
         };
-        match clock.timeout(deadline.since(clock.now()), stream.call(request)).await {
+        let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
+        let is_served =
+            matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
+        if let Some(problem) = stream.take_problem().filter(|_| !is_served) {
+            self.recorder.record_problem(ReplyEvent::Unserved {
+                server: self.server_addr.to_string(),
+                problem,
+            });
+        }
+        match result {
             Some(Ok(response)) => {
                 match &response {
                     ServiceResponse::Rejected(why) => {

@@ -16,6 +16,8 @@ use crate::common::timing::sample_duration;
 const FIRST_NEW_KEY: u64 = 10_000_000;
 /// The most keys that a client adds. All of them are read back.
 const NEW_KEYS_MAX: u64 = 150;
+/// The time between two writes of all clients, which spreads the operations of a soak over 2 min.
+const SOAK_WRITE_INTERVAL: Duration = Duration::from_millis(130);
 
 /// How a value's size is chosen, up to [`Mix::value_size`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +104,20 @@ impl Mix {
                 max: params.think.max * slowdown,
             },
             gap: gap_start..gap_start + gap_length,
+        }
+    }
+
+    /// The load of a soak. It overwrites a few keys with the largest values, so the live data is constant,
+    /// and with 128 KiB it writes more than the 64 MB at which redis first rewrites its log.
+    pub fn for_soak(&self, params: &WirePutParams) -> Mix {
+        let pause = SOAK_WRITE_INTERVAL * params.clients as u32;
+        let fixed = Mix::fixed(params);
+        Mix {
+            keys: self.keys.min(2),
+            reads: params.reads.min(percent(10)),
+            deletes: Ratio(0),
+            think: DurationRange { min: pause / 2, max: pause * 3 / 2 },
+            ..fixed
         }
     }
 

@@ -8,6 +8,7 @@ cfg_if! {
     if #[cfg(all())] {
         mod acked_durable;
         mod consistent;
+        mod degradation;
         mod goodput_back;
         mod latency;
         mod linearizable;

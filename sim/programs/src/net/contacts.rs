@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use events::{ReplyEvent, ReplyMonitor, ServerProblem};
 use host::{Host, Mutex};
 
 use super::hosts::format_endpoint;
@@ -33,6 +34,7 @@ struct Connection {
     /// When the client sent the last data, or the SYN, if the server has not responded since.
     waiting_since_ns: Option<u64>,
     has_had_reply: bool,
+    monitor: ReplyMonitor,
 }
 
 #[derive(Default)]
@@ -47,6 +49,8 @@ struct Contacts {
     request_times_ns: Option<(u64, u64)>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
+    /// How the last exchange since `take_problem` went wrong, if it did.
+    problem: Option<(SocketAddr, ServerProblem)>,
 }
 
 impl Contacts {
@@ -135,6 +139,19 @@ impl ServerContacts {
         self.0.lock().request_times_ns.take()
     }
 
+    /// Why an operation that ends at `now_ns` may not have succeeded. Call it for each operation, so that
+    /// none inherits the problem of an earlier one.
+    pub fn take_problem(&self, now_ns: u64) -> Option<ReplyEvent> {
+        let mut contacts = self.0.lock();
+        let (server, problem) = contacts.problem.take().or_else(|| {
+            contacts
+                .connections
+                .values()
+                .find_map(|it| Some((it.server, it.monitor.silence(now_ns)?)))
+        })?;
+        Some(ReplyEvent::Unserved { server: format_endpoint(server), problem })
+    }
+
     /// Records that the client sends a SYN.
     pub(super) fn connect(&self, host: &Host, server: SocketAddr) -> Contact {
         let mut contacts = self.0.lock();
@@ -142,7 +159,12 @@ impl ServerContacts {
         contacts.next_connection_id += 1;
         let waiting_since_ns = host.virtual_time_ns();
         contacts.on_request(waiting_since_ns);
-        let connection = Connection { server, waiting_since_ns, has_had_reply: false };
+        let connection = Connection {
+            server,
+            waiting_since_ns,
+            has_had_reply: false,
+            monitor: ReplyMonitor::default(),
+        };
         contacts.connections.insert(id, connection);
         contacts.last_responses.insert(server, Response::NoConnection);
         Contact { contacts: self.clone(), host: host.clone(), id, server }
@@ -195,15 +217,34 @@ impl Contact {
         contacts.last_responses.insert(self.server, Response::NoReply);
     }
 
-    pub fn on_request(&self) {
+    pub fn on_request(&self, data: &[u8]) {
         let (mut contacts, now_ns) = (self.contacts.0.lock(), self.host.virtual_time_ns());
         contacts.on_request(now_ns);
+        // The client has coped with it.
+        contacts.problem.take_if(|(_, problem)| matches!(problem, ServerProblem::Refusal(_)));
         if let Some(connection) = contacts.connections.get_mut(&self.id) {
             connection.waiting_since_ns = now_ns;
+            connection.monitor.on_request(now_ns.unwrap_or_default(), data);
         }
     }
 
+    /// Records the problem that `observe` finds on this connection, if any.
+    fn monitor(&self, observe: impl FnOnce(&mut ReplyMonitor, u64) -> Option<ServerProblem>) {
+        let mut contacts = self.contacts.0.lock();
+        let connection = contacts.connections.get_mut(&self.id).zip(self.host.virtual_time_ns());
+        if let Some(problem) = connection.and_then(|(it, now_ns)| observe(&mut it.monitor, now_ns))
+        {
+            contacts.problem = Some((self.server, problem));
+        }
+    }
+
+    /// The server has sent a FIN, or the connection has failed.
+    pub fn on_close(&self) {
+        self.monitor(ReplyMonitor::on_close);
+    }
+
     pub fn on_reply(&self, data: &[u8]) {
+        self.monitor(|monitor, now_ns| monitor.on_reply(now_ns, data));
         let mut contacts = self.contacts.0.lock();
         let was_waiting = self.end_wait(&mut contacts).is_some();
         let Some(connection) = contacts.connections.get_mut(&self.id) else { return };
@@ -225,6 +266,7 @@ impl Contact {
 
 impl Drop for Contact {
     fn drop(&mut self) {
+        self.monitor(|monitor, now_ns| monitor.silence(now_ns));
         let mut contacts = self.contacts.0.lock();
         let has_given_up = self.end_wait(&mut contacts).is_some_and(|ns| ns >= REPLY_WAIT_MIN_NS);
         let connection = contacts.connections.remove(&self.id);

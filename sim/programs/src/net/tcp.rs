@@ -82,7 +82,7 @@ impl TcpConnection {
     }
 
     pub fn send(&self, mut data: Bytes) {
-        self.contact.iter().for_each(|contact| contact.on_request());
+        self.contact.iter().for_each(|contact| contact.on_request(&data));
         if let Some(partial) = &self.partial_message {
             let mut partial = partial.borrow_mut();
             partial.extend_from_slice(&data);
@@ -145,7 +145,14 @@ async fn receive(stream: Weak<Stream>, mut receiver: Receiver, socket: TcpSocket
         failure.as_mut().poll(cx)
     });
     let errno = error.await.into();
-    stream.upgrade().inspect(|stream| stream.on_failure(errno));
+    if let Some(stream) = stream.upgrade() {
+        contact_of(&stream).inspect(|contact| contact.on_close());
+        stream.on_failure(errno);
+    }
+}
+
+fn contact_of(stream: &Stream) -> Option<&Contact> {
+    stream.remote()?.contact.as_deref()
 }
 
 /// Runs until the end of the data, an error, or the close of the socket.
@@ -159,8 +166,11 @@ async fn receive_data(stream: &Weak<Stream>, receiver: &mut Receiver, is_framed:
         }
         let Ok(message) = receiver.recv().await else { return };
         let Some(stream) = stream.upgrade() else { return };
-        let Some(message) = message else { return stream.on_fin() };
-        if let Some(contact) = stream.remote().and_then(|tcp| tcp.contact.as_ref()) {
+        let Some(message) = message else {
+            contact_of(&stream).inspect(|contact| contact.on_close());
+            return stream.on_fin();
+        };
+        if let Some(contact) = contact_of(&stream) {
             contact.on_reply(message.parts().next().map_or(&[], |part| &part[..]));
         }
         let prefix =

@@ -15,9 +15,9 @@ const WORKLOADS: &[&str] = &["antithesis", "final_command", "program", "setup", 
 #[rustfmt::skip]
 const CHECKS: &[&str] = &[
     "acked_durable", "assertion", "command_succeeds", "consistent", "final_command_succeeds",
-    "goodput_back", "latency", "linearizable", "never_printed", "no_corruption_reported",
+    "degradation", "goodput_back", "latency", "linearizable", "never_printed", "no_corruption_reported",
     "no_process_crash", "read_fresh", "reads_valid", "requests_succeed", "sanitizer", "service_recovers",
-    "tail_lost", "test_setup", "unanswered", "unchecked", "usage",
+    "service_healthy", "tail_lost", "test_setup", "unanswered", "unchecked", "usage",
 ];
 
 #[rustfmt::skip]
@@ -29,6 +29,8 @@ const METRICS: &[&str] = &[
     "tails_lost", "throughput", "unfinished", "unknowns", "write_max", "write_mean", "write_p50",
     "write_p99", "write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean",
     "write_slowdown", "writes_cut_off", "writes_failed",
+    "calm_read_p50", "calm_read_p99", "calm_timeouts", "calm_write_max", "calm_write_p50",
+    "calm_write_p99", "outage_after_fault_max", "slowdowns",
 ];
 
 /// The workloads, checks and metrics that observe the roles which `leader_when` reads from a log.
@@ -36,7 +38,7 @@ const METRICS: &[&str] = &[
 const NEEDING_ROLES: &[&str] = &[
     "await_leader", "election_safety", "elections", "leader_changed", "leader_changes",
     "leader_within", "needless_elections", "no_leader_cut_off", "no_leader_max", "no_leader_total",
-    "no_needless_election", "reelections",
+    "no_needless_election", "reelections", "unexplained_elections",
 ];
 
 /// Whether a name applies to unmodified programs.

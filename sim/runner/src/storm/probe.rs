@@ -23,13 +23,15 @@ const DELAYS_S: [u64; 2] = [2, 12];
 
 /// The probe asks only whether the server understands the requests, and leaves bugs in overwriting to
 /// the test.
-const PROBE_SETTINGS: [(&str, &str); 6] = [
+const PROBE_SETTINGS: [(&str, &str); 8] = [
     ("swarm.kinds_off", "100%"),
     ("workload.0.swarm", "off"),
     ("workload.0.keys", "0"),
     ("workload.0.reads", "0%"),
     ("check.final_fault", "none"),
     ("check.service_recovers", "off"),
+    ("check.service_healthy", "off"),
+    ("check.bounds", ""),
 ];
 
 type Settings = Vec<(String, String)>;

@@ -84,6 +84,7 @@ impl Engine {
             scenario_duration: self.config.scenario_duration,
             must_be_served: self.config.probes_service,
             first_start: self.config.first_start,
+            is_renewed: matches!(self.phase, super::RunPhase::RenewedLoad(_)),
         };
         let has_finished = Arc::new(AtomicBool::new(false));
         let finished = has_finished.clone();

@@ -96,6 +96,8 @@ impl Engine {
         let kind = fired.kind.clone();
         world.env.event_outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
         self.report.fired_faults.push((plan_entry, fired));
+        let now = world.now();
+        world.env.faults.periods.on_begin(now);
         self.active_faults.push((plan_entry, hosts));
     }
 
@@ -150,6 +152,8 @@ impl Engine {
         let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_END);
         fault.end(&mut control, &hosts);
         control.announce_clock_changes(plan.kind_and_params().0);
+        let now = world.now();
+        world.env.faults.periods.on_end(now);
     }
 }
 

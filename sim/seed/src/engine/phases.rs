@@ -67,7 +67,19 @@ impl Engine {
                 self.heal_all_faults(now)
             }
             RunPhase::Recovery { deadline } if clients_left == 0 || now >= deadline => {
+                if clients_left > 0 && self.config.soak_ns > 0 {
+                    return self.start_soak(now);
+                }
                 self.start_settle_phase(now, "settle");
+            }
+            RunPhase::Soak(limit) if self.has_reached(limit, now) => {
+                self.start_settle_phase(now, "settle")
+            }
+            RunPhase::IdleBeforeRenewedLoad { deadline } if now >= deadline => {
+                self.start_renewed_load(now)
+            }
+            RunPhase::RenewedLoad(limit) if self.has_reached(limit, now) => {
+                self.phase = RunPhase::Finished
             }
             RunPhase::AwaitBlockedClients { load_ended_at } => {
                 self.poll_blocked_clients(now, load_ended_at)
@@ -359,6 +371,9 @@ impl Engine {
         let deadline = if fault == FinalFault::None { now } else { now + FINAL_FAULT_DOWNTIME_NS };
         self.enter_phase(RunPhase::FinalFaultDowntime { deadline }, "blackout");
         let mut world = self.run_handle.world();
+        if fault != FinalFault::None {
+            world.env.faults.periods.on_begin(now);
+        }
         for host in world.env.hosts.node_indices() {
             match fault {
                 _ if world.supervisor.is_fault_free(host) => {}
@@ -447,6 +462,9 @@ impl Engine {
         let deadline = now + self.config.settle_phase_ns;
         self.phase = RunPhase::Reboot { deadline };
         let mut world = self.run_handle.world();
+        if self.config.final_fault != FinalFault::None {
+            world.env.faults.periods.on_end(now);
+        }
         world.supervisor.on_faults_ended();
         for host in world.env.hosts.node_indices() {
             world.boot_host(host);

@@ -105,6 +105,9 @@ impl Engine {
     }
 
     pub(super) fn start_probe(&mut self, now: Time, stage: ProbeStage) {
+        if let Some(load) = self.config.renewed_load.filter(|load| load.stage == stage) {
+            return self.await_renewed_load(now, load);
+        }
         self.enter_phase(RunPhase::Probe(stage), "new_clients");
         let numbers = self.config.load_clients.clone();
         self.start_clients(

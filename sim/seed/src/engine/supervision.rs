@@ -23,6 +23,10 @@ const RECOVERED_UPTIME_NS: Time = 2_000_000_000;
 /// services cost CPU time, so the run does not watch them for all of `settle`.
 const SETTLE_PER_FINAL_UPTIME: Time = 3;
 
+/// Under `service_healthy`, a program that listens on no port must have been up for this long, unless it
+/// has completed. It is a job or a worker, whose failure no client would notice.
+const JOB_UPTIME_NS: Time = 60_000_000_000;
+
 #[derive(Default)]
 pub(super) struct Startup {
     /// The hosts that would have booted, but for their dependencies.
@@ -171,8 +175,16 @@ impl Engine {
         let world = self.run_handle.world();
         let World { env, supervisor, .. } = &*world;
         let uptime_min_ns = self.config.settle_phase_ns / SETTLE_PER_FINAL_UPTIME;
-        let is_any_unproven =
-            env.hosts.node_indices().any(|host| supervisor.is_unproven(env, host, uptime_min_ns));
+        let is_young_job = |host: usize| {
+            self.config.watches_jobs
+                && supervisor.uptime_ns(env, host).is_some_and(|uptime| uptime < JOB_UPTIME_NS)
+                && !world.network.has_listener(host)
+        };
+        let is_any_unproven = world.run_status.soak_ends_at.is_some_and(|end| now < end)
+            || env
+                .hosts
+                .node_indices()
+                .any(|host| supervisor.is_unproven(env, host, uptime_min_ns) || is_young_job(host));
         let is_any_looping = env.hosts.node_indices().any(|host| {
             supervisor.repeated_failure(host).is_some_and(|(last, _)| last.ended_at >= deadline)
         });

@@ -16,6 +16,12 @@ use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
 use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
+const SEEDS_PER_SOAK: u64 = 20;
+/// The last of the first 20 runs of a search that is a seed of its own, so that few runs are aimed at it.
+const SOAK_SEED: u64 = 18;
+/// A soak changes the load. Before it, the ordinary load shows whether latency is back to normal.
+const RECOVERY_BEFORE_SOAK_NS: Time = 4_000_000_000;
+
 /// Returns the faults of the run, and the index of the first one that belongs to its branch.
 pub(super) fn plan_faults(
     scenario: &Scenario,
@@ -123,6 +129,11 @@ pub(super) fn build_run_setup(
     let node =
         registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let config = scenario.config_of_seed(&RandomStreams::new(options.seed));
+    let watches_jobs = health_check_of(scenario, registry)?.is_some();
+    // The number decides, not a draw, so that every storm has exactly one such seed.
+    let soaks = watches_jobs && options.seed % SEEDS_PER_SOAK == SOAK_SEED;
+    let soak_ns = if soaks { nanos(details.keys.check.soak) } else { 0 };
+    let recovery_ns_min = if soak_ns > 0 { RECOVERY_BEFORE_SOAK_NS } else { 0 };
     Ok(EngineConfig {
         readiness_conditions: details.names.readiness_conditions(
             node,
@@ -140,7 +151,10 @@ pub(super) fn build_run_setup(
         load_phase_ns: load_phase_ns(scenario, details, options.seed)
             .min(plan.load.unwrap_or(Time::MAX)),
         scenario_duration: scenario.head.duration,
-        recovery_phase_ns: nanos(scenario.head.recovery),
+        recovery_phase_ns: nanos(scenario.head.recovery).max(recovery_ns_min),
+        soak_ns,
+        watches_jobs,
+        renewed_load: None,
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
@@ -162,6 +176,14 @@ pub(super) fn build_run_setup(
         cancel_flag: Default::default(),
         attachment: None,
     })
+}
+
+/// The scenario's check that looks for a service that degrades, if it has one.
+pub(super) fn health_check_of(
+    scenario: &Scenario,
+    registry: &Registry,
+) -> Result<Option<String>, String> {
+    find_check(scenario, registry, |check| check.watches_health())
 }
 
 /// The final fault of this seed.

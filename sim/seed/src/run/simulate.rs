@@ -19,7 +19,7 @@ use madsim::runtime::Runtime;
 
 use super::options::Options;
 use super::resumable::ResumableObserver;
-use super::setup::{build_active_checks, build_run_setup, plan_faults};
+use super::setup::{build_active_checks, build_run_setup, health_check_of, plan_faults};
 use super::verdict::{self, FinishedRun};
 use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
 use crate::Time;
@@ -68,6 +68,7 @@ pub fn try_run_until(
     let attach = |config| EngineConfig { observers, attachment, ..config };
     let mut run = run_once(&runner, options, attach)?;
     let ends_at_first_write = !run.has_failed_setup;
+    let is_tested_by_new_clients = run.served_count >= run.outcome.min_acks.max(1);
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
     let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
     if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
@@ -76,7 +77,16 @@ pub fn try_run_until(
         let shorten = |config| EngineConfig { ends_at_first_write, ..config };
         let mut fault_free = run_once(&runner, &fault_free, shorten)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
-            outcome.undecided.push("no client succeeded under this seed's faults".to_string());
+            // A slow restart may take all of the load. What the new clients wrote is checked too.
+            if is_tested_by_new_clients
+                && outcome.verdict == Verdict::Vacuous
+                && outcome.undecided.is_empty()
+                && outcome.shown.is_empty()
+            {
+                outcome.verdict = Verdict::Pass;
+            } else {
+                outcome.undecided.push("no client succeeded under this seed's faults".to_string());
+            }
             return Ok(run);
         };
         mistake = confirmed;
@@ -128,7 +138,17 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
         weave: options.weave,
         ..Options::seed(options.seed)
     };
-    if !matches!(control, ControlRun::WithoutNewClients | ControlRun::WithFirstStart(_)) {
+    let has_faults = match control {
+        ControlRun::WithRenewedLoad(load) => {
+            // The clients repeat their values, which the checks of the history must not see.
+            let checks = runner.scenario.checks.iter().map(|check| check.word.clone());
+            let health = health_check_of(runner.scenario, runner.registry).unwrap_or_default();
+            variant.mute.extend(checks.filter(|name| Some(name) != health.as_ref()));
+            load.has_faults
+        }
+        _ => matches!(control, ControlRun::WithoutNewClients | ControlRun::WithFirstStart(_)),
+    };
+    if !has_faults {
         let plan = variant.plan.take().unwrap_or_default();
         variant.plan = Some(Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan });
         variant.branch = None;
@@ -145,6 +165,10 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
             ControlRun::WithoutFaults => config.final_fault = FinalFault::None,
             ControlRun::WithoutNewClients => config.probes_service = false,
             ControlRun::WithFirstStart(start) => config.first_start = Some(start),
+            ControlRun::WithRenewedLoad(load) => {
+                config.renewed_load = Some(load);
+                config.probes_service = true;
+            }
             ControlRun::WithFirstStartWithoutFaults(start) => {
                 config.first_start = Some(start);
                 config.final_fault = FinalFault::None;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use super::bounds::{Measured, check_bounds};
 use super::fault_effects;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
@@ -52,6 +53,15 @@ pub(super) fn build_outcome(
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let metrics = collect_metrics(&world, &history);
     let shown = evaluate_symptoms(scenario, &plan, &history, &metrics)?;
+    // The metrics of a run that has ended early cover only a part of it.
+    if report.completed_all_phases {
+        let measured = Measured {
+            metrics: &metrics,
+            at_ns: load_began_at + load_ns,
+            has_full_workload: plan.runs_full_workload(),
+        };
+        check_bounds(&scenario.details().keys.bounds, &measured, &mut history, &mut evidence)?;
+    }
     // With several failures the lowest exit code wins, and safety has the lowest.
     let class = if history.first_unexpected_violation.is_some() {
         Some(FailureClass::Safety)
@@ -111,7 +121,8 @@ pub(super) fn build_outcome(
         sometimes,
         faults: fault_effects::tally_faults(&faults, &report, &world),
         idle: fault_effects::ineffective_faults(&faults, branched, (&world, &history, &report)),
-        watched: history.failable_check_count(),
+        watched: history.failable_check_count()
+            + u64::from(!scenario.details().keys.bounds.is_empty()),
         excused: history.excused_cases(),
         shown,
         drawn: faults
@@ -138,6 +149,7 @@ pub(super) fn build_outcome(
         syscalls: world.env.stats.totals().syscalls,
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
         has_failed_setup: history.readiness.has_failed,
+        served_count: history.served_count,
         final_loss: FinalLoss(report.final_loss),
         series: Arc::new(std::mem::take(&mut world.env.series)),
         breakdown,
@@ -204,6 +216,7 @@ fn collect_evidence(
         && evidence.unexercised_checks.len() as u64 == watched
         && !has_compared
         && !is_optional
+        && scenario.details().keys.bounds.is_empty()
     {
         let checks = evidence.unexercised_checks.join(", ");
         evidence.vacuity_reasons.push(format!("none of the checks compared anything: {checks}"));

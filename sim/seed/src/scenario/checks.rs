@@ -58,6 +58,12 @@ pub(super) fn read_checks(
         Some(false) => checks.retain(|check| check.word != "service_recovers"),
         None => {}
     }
+    if keys.check.service_healthy {
+        add_check(r, registry, &mut checks, "check.service_healthy", "service_healthy");
+    } else if keys.sets_service_healthy {
+        checks.retain(|check| check.word != "service_healthy");
+    }
+    keys.bounds = super::bounds::read_bounds(r);
     validate_check_settings(r, registry, &checks, &settings);
     checks
 }

@@ -183,6 +183,13 @@ const CHECK_KEY_DOCS: KeyDocs = &[
         "Situations that at least one seed must reach. A sweep of at least `ci.seeds` seeds fails \
          if none does.",
     ),
+    (
+        "bounds",
+        "list of comparisons",
+        "Limits on metrics, such as `write_p99 <= 50ms`, in the syntax of `shows.symptoms`. A run that \
+         exceeds one fails, and a run that lacks the metric is vacuous. `--set` takes several, \
+         separated by commas.",
+    ),
 ];
 const SHOWS_TABLE_KEY_DOCS: KeyDocs = &[(
     "symptoms",

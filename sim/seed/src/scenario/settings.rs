@@ -13,6 +13,7 @@ use host::settings::{SettingField, Settings, Text};
 use host::unit::Ratio;
 
 use super::TopLevelKeys;
+use super::bounds::{BOUNDS_KEY, Bound};
 use super::names::{Choices, pick_value};
 use crate::aim::Aim;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
@@ -46,7 +47,17 @@ host::settings! {
         /// Adds the check `service_recovers`: after all faults are healed, and again after the
         /// read-back, a newly started client must get a write acknowledged.
         service_recovers: bool = "off";
-        /// Replaces `linearizable` with `reads_valid`, for a system that may serve old data.
+        /// Adds the check `service_healthy`: requests must not fail without faults, nor more often after
+ /// them than without. The run also watches jobs and workers for 60 s at its end, and some seeds
+ /// soak.
+ service_healthy: bool = "off";
+ /// The share of operations that may end with a server error under `service_healthy`.
+ error_share: Ratio = "0%";
+ /// With `service_healthy`, one seed in 20 (18, 38 and so on) continues its load after the heal,
+ /// for this long or for 1,000 operations, and its servers stay up for all of that time. With 0s
+ /// no seed does.
+ soak: Duration = "2min", "0ns..1d";
+ /// Replaces `linearizable` with `reads_valid`, for a system that may serve old data.
         allow_stale_reads: bool = "off";
         /// A regular expression that no line of a server's output may match.
         never_printed: LinePattern = "";
@@ -95,6 +106,9 @@ pub(crate) struct OptionalKeys {
     pub(super) node_choices: Choices,
     /// Whether `check.service_recovers` is set. It then overrides the lists of checks.
     pub sets_service_recovers: bool,
+    /// Likewise for `check.service_healthy`.
+    pub sets_service_healthy: bool,
+    pub bounds: Vec<Bound>,
     /// Whether the node's default checks apply, because the scenario lists none.
     pub has_default_checks: bool,
 }
@@ -110,6 +124,7 @@ pub fn optional_key_names() -> impl Iterator<Item = String> {
     tables
         .into_iter()
         .flat_map(|(table, fields)| fields.into_iter().map(move |it| format!("{table}{}", it.name)))
+        .chain([BOUNDS_KEY.into()])
 }
 
 impl OptionalKeys {
@@ -130,6 +145,8 @@ impl OptionalKeys {
                 |name, value| OptionalNodeKeys::default().set(name, value),
             ),
             sets_service_recovers: r.doc.get("check.service_recovers").is_some(),
+            sets_service_healthy: r.doc.get("check.service_healthy").is_some(),
+            bounds: Vec::new(),
             has_default_checks: false,
         };
         let key = "duration_jitter";
@@ -158,6 +175,7 @@ impl OptionalKeys {
     pub(super) fn set(&mut self, key: &str, value: &str) {
         self.sets_service_recovers |= key == "check.service_recovers";
         match key.rsplit_once('.') {
+            _ if key == BOUNDS_KEY => self.bounds = Bound::parse_list(value).flatten().collect(),
             None => set_if_known(&mut self.top_level, key, value),
             Some(("check", name)) => set_if_known(&mut self.check, name, value),
             Some(("ci", name)) => set_if_known(&mut self.ci, name, value),
@@ -183,6 +201,8 @@ impl OptionalKeys {
             never_printed: non_empty(host::settings::Setting::show(&keys.never_printed)),
             final_command: non_empty(keys.final_command.0.clone()),
             service_recovers: self.sets_service_recovers.then_some(keys.service_recovers),
+            error_share_ppm: keys.error_share.0,
+            settle: head.settle,
             allows_stale_reads: keys.allow_stale_reads,
             uses_default_checks: self.has_default_checks && keys.consistency.0.is_empty(),
             steady_state: steady_state(keys.steady_from, head),

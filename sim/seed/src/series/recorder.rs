@@ -58,6 +58,10 @@ pub struct SeriesRecorder {
     clients: ClientTracks,
     elections_ns: Vec<Time>,
     has_leader_since_election: bool,
+    /// When a lease ran out before its holder renewed it. Only the first few hundred.
+    lease_losses_ns: Vec<Time>,
+    has_had_lease: bool,
+    last_start_step_ns: Time,
     load_ns: Range<Time>,
     end_ns: Time,
 }
@@ -176,10 +180,20 @@ impl SeriesRecorder {
 
     /// `roles` are those of all hosts, after one has taken the role `changed`.
     pub(crate) fn on_roles(&mut self, now: Time, changed: Role, roles: &[Option<Role>]) {
+        let mut has_new_leader = false;
         for (tracks, role) in self.hosts.iter_mut().zip(roles) {
-            tracks.leader.set(now, role.is_some_and(|role| role.word == "leader").into());
+            let leads = role.is_some_and(|role| role.word == "leader");
+            has_new_leader |= leads && !tracks.leader.is_taken();
+            tracks.leader.set(now, leads.into());
+        }
+        // A program may repeat that it leads.
+        if changed.word == "leader" && !has_new_leader && self.has_leader_since_election {
+            return;
         }
         let is_leader = changed.word == "leader";
+        if is_leader {
+            self.on_start_step(now);
+        }
         // A program may report its leaders, but not its candidates.
         if self.has_leader_since_election
             && (is_leader || changed.word == "candidate")
@@ -195,8 +209,19 @@ impl SeriesRecorder {
     /// Records that the host's lease in `group` now lasts until `expiry`.
     pub(crate) fn on_lease(&mut self, now: Time, host: usize, group: u32, expiry: Time) {
         let Some(node) = self.node(host) else { return };
-        node.lease_expiries.insert(group, expiry);
+        let previous = node.lease_expiries.insert(group, expiry);
         node.lease.hold_until(now, node.lease_expiries.values().copied().fold(now, Time::max));
+        self.has_had_lease = true;
+        if let Some(lost_at) = previous.filter(|previous| *previous < now && expiry > now)
+            && self.lease_losses_ns.len() < ELECTIONS_MAX
+        {
+            self.lease_losses_ns.push(lost_at);
+        }
+    }
+
+    /// Records that a server has become ready, or has been elected.
+    pub(crate) fn on_start_step(&mut self, now: Time) {
+        self.last_start_step_ns = now;
     }
 
     pub(crate) fn on_client_event(
@@ -238,6 +263,45 @@ impl SeriesRecorder {
 
     pub(crate) fn disk_usage(&self, node: usize) -> &DiskUsage {
         &self.hosts[node].disk
+    }
+
+    /// When a node campaigned against a leader, or after losing one. `None` if none has ever led.
+    pub fn elections_ns(&self) -> Option<&[Time]> {
+        (self.has_leader_since_election || !self.elections_ns.is_empty())
+            .then_some(&self.elections_ns)
+    }
+
+    /// When a lease ran out that its holder later renewed. `None` if no node has held one.
+    pub fn lease_losses_ns(&self) -> Option<&[Time]> {
+        self.has_had_lease.then_some(&self.lease_losses_ns)
+    }
+
+    /// When a server last became ready, or was elected.
+    pub(crate) fn last_start_step_ns(&self) -> Time {
+        self.last_start_step_ns
+    }
+
+    /// A node's `DiskUsed`, `FileBytes`, `OpenFiles` and `Connections`, in the buckets that are
+    /// entirely within `period`. `now` is the current time.
+    pub fn holdings(&self, node: usize, period: &Range<Time>, now: Time) -> Vec<Series> {
+        let tracks = &self.hosts[node];
+        let width = 1 << width_bits_for(now);
+        let first = period.start.div_ceil(width) as usize;
+        let buckets = first..first.max((period.end.min(now) / width) as usize);
+        let files =
+            tracks.disk.kinds.iter().map(|it| (Quantity::FileBytes, &*it.pattern, &it.gauge));
+        let gauges = [
+            (Quantity::DiskUsed, "", &tracks.disk.total),
+            (Quantity::OpenFiles, "", &tracks.open_files),
+            (Quantity::Connections, "", &tracks.connections),
+        ];
+        let series = |(quantity, detail, gauge): (Quantity, &str, &Gauge)| {
+            let peaks = gauge.peaks(now);
+            let values =
+                peaks.get(buckets.clone()).unwrap_or_default().iter().copied().map(Some).collect();
+            Series { quantity, host: tracks.name.clone(), detail: detail.into(), values }
+        };
+        gauges.into_iter().chain(files).map(series).collect()
     }
 
     /// Builds the series of the finished run.

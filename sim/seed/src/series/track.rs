@@ -199,6 +199,10 @@ impl Occupancy {
         self.change(now, 1, until);
     }
 
+    pub fn is_taken(&self) -> bool {
+        self.taken > 0
+    }
+
     pub fn held_until(&self) -> Time {
         self.until
     }

@@ -15,6 +15,8 @@ pub(crate) struct RunStatus {
     unfinished_clients: usize,
     /// Whether a client has ended the load phase before its deadline.
     pub is_load_cut_short: bool,
+    /// The latest end of the soak, once it has begun.
+    pub soak_ends_at: Option<Time>,
     /// The new clients that have neither been served nor given up.
     pub waiting_new_clients: BTreeSet<u64>,
     declared_topics: BTreeSet<String>,

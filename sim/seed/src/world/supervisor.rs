@@ -178,6 +178,12 @@ impl Supervisor {
         }
     }
 
+    /// For how long the host's program has been running, unless it is down or is meant to exit regularly.
+    pub fn uptime_ns(&self, env: &Env, host: usize) -> Option<Time> {
+        let service = self.services.get(host).filter(|service| !service.is_periodic)?;
+        env.hosts[host].has_process().then(|| env.now() - service.started_at)
+    }
+
     /// Whether the host has failed since faults last ended.
     pub fn has_failed(&self, host: usize) -> bool {
         self.services.get(host).is_some_and(|service| service.failure_count > 0)

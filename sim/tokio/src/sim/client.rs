@@ -189,7 +189,16 @@ impl ClientProcess {
         let open: Vec<u64> = self.activity.lock().open.keys().copied().collect();
         open.into_iter().for_each(|id| self.complete(id, JepsenEventType::Info, None));
         if self.activity.lock().is_announced {
+            self.explain(result.is_ok());
             self.engine.host.emit(HistoryEvent::RunExited { code: result.is_err().into() });
+        }
+    }
+
+    /// Records what the connections show of an operation or a run that is about to end.
+    fn explain(&self, is_success: bool) {
+        let problem = self.machine.replies.as_ref().and_then(|replies| replies.take_problem());
+        if let Some(problem) = problem.filter(|_| !is_success) {
+            self.engine.host.emit(problem);
         }
     }
 
@@ -251,6 +260,7 @@ impl ClientProcess {
             OpOutcome::Fail if request.f == "cas" => {}
             _ => activity.last_failure = Some(request.describe_result(kind, &output)),
         }
+        self.explain(outcome == OpOutcome::Ok);
         self.engine.host.emit(HistoryEvent::Completed { id, request, kind, output });
         if self.phase == Phase::Load {
             self.engine.record_return(id, outcome, 0, id);

@@ -19,6 +19,8 @@ use crate::machine::Environment;
 
 /// The pause between two runs of a client, in milliseconds.
 const PAUSE_MS: (u64, u64) = (10, 100);
+/// Spreads the operations of a soak over minutes.
+const SOAK_PAUSE_FACTOR: u64 = 20;
 /// A client is restarted once an operation has waited for this fraction of the load. Without a
 /// timeout, it would spend the rest of the seed on a connection to a dead host.
 const OPERATION_TIMEOUT_DIVISOR: u32 = 3;
@@ -128,6 +130,7 @@ impl Load {
                 }
             }
             let pause = engine.host.rng("pause", client.run).between(PAUSE_MS.0, PAUSE_MS.1);
+            let pause = if engine.is_soaking() { pause * SOAK_PAUSE_FACTOR } else { pause };
             _ = process.machine.delay(Duration::from_millis(pause)).await;
         }
     }

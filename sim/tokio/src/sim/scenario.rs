@@ -108,7 +108,13 @@ fn keys(spec: &Spec) -> Table {
             has_clients.then(|| Value::list(["acked_durable", "linearizable"])),
         )
         .set_some("check.final_fault", (!has_clients).then_some("none"))
-        .set("check.service_recovers", has_clients);
+        .set("check.service_recovers", has_clients)
+        // A script decides when the load ends, and may have broken the service for good.
+        .set("check.service_healthy", has_clients && spec.scripts.is_empty())
+        .set_some(
+            "check.bounds",
+            (!spec.bounds.is_empty()).then(|| Value::list(spec.bounds.clone())),
+        );
     // The loader rejects a variable that no key mentions, and cannot see calls of `Host::variable`.
     let variables = spec.settings.keys().filter_map(|key| key.strip_prefix("vars."));
     let placeholders: Vec<_> = variables.map(|name| format!("{{{name}}}")).collect();

@@ -26,6 +26,7 @@ pub(super) struct Spec {
     pub setups: Vec<UserFn<Client>>,
     pub scripts: Vec<UserFn<Cluster>>,
     pub faults: Vec<Fault>,
+    pub bounds: Vec<String>,
     pub default_faults: Option<bool>,
     pub allows_task_panics: bool,
     pub seeds: Option<Range<u64>>,

@@ -128,7 +128,9 @@ impl Check for HistoryCheck {
             ControlRun::WithoutLoad => self.initial_state.without_load = reads(),
             ControlRun::WithoutFaults => self.initial_state.without_faults = reads(),
             ControlRun::WithoutNewClients => self.without_new_clients = Some(*other),
-            ControlRun::WithFirstStart(_) | ControlRun::WithFirstStartWithoutFaults(_) => {
+            ControlRun::WithFirstStart(_)
+            | ControlRun::WithFirstStartWithoutFaults(_)
+            | ControlRun::WithRenewedLoad(_) => {
                 unreachable!("this check never asks for those runs")
             }
         }

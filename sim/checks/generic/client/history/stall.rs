@@ -56,8 +56,19 @@ impl StallDetector {
         let unanswered = load.clone().filter(|op| {
             !is_answered(op) && op.completion_position.is_none_or(|at| at > last_answer)
         });
+        // A read may be a watch, which has nothing to return once the writers of other hosts are done.
+        let host_of = |op: &RecordedOperation| history.command_runs[op.client_run_index].host;
+        let may_be_watch = |op: &RecordedOperation| {
+            op.request.is_read()
+                && op.completion_position.is_none()
+                && load
+                    .clone()
+                    .any(|other| !other.request.is_read() && host_of(other) != host_of(op))
+        };
         let is_proof = |op: &RecordedOperation| {
-            !may_block(op) && op.completion_position.is_none_or(|at| at.at_ns >= halfway_ns)
+            !may_block(op)
+                && !may_be_watch(op)
+                && op.completion_position.is_none_or(|at| at.at_ns >= halfway_ns)
         };
         let printed_since = unanswered.clone().map(|op| op.invocation_position.at_ns).min();
         let printed_since =

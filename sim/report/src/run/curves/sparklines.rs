@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use host::human::{count_with_noun, format_percent};
 use kernel::Time;
-use kernel::internal::{Quantity, RunSeries, SeriesUnit};
+use kernel::internal::{Quantity, RunSeries, SPARKLINE_LEVELS as LEVELS, SeriesUnit};
 use kernel::outcome::Outcome;
 
 use super::{ChartChoice, format_millis, format_value, held_by_any, held_share};
@@ -14,7 +14,7 @@ use crate::table::{render_table, truncate_line};
 
 /// The columns that all runs share.
 const COLUMNS: usize = 60;
-const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
 const LABEL_CHARS_MAX: usize = 40;
 /// Marks a column in which, for some time, no host holds what the chart shows.
 const GAP: char = '·';

@@ -6,6 +6,7 @@
 //! end in any order. An effect (a dropped message, a failed write, a wrong clock reading) is
 //! attributed to the most recent fault on the resource.
 
+mod periods;
 mod repeating;
 mod retry_hints;
 mod triggers;
@@ -17,6 +18,7 @@ use crate::Time;
 use crate::draw::RandomStreams;
 use crate::model::overlaps::ActiveFaultValues;
 use crate::model::tolerance::{Budget, CorruptionBudgets};
+use periods::FaultPeriods;
 pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
@@ -42,6 +44,7 @@ pub(crate) struct Faults {
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
     pub disk_triggers: DiskTriggers,
+    pub periods: FaultPeriods,
     corruption_budgets: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
     skipped_hosts: Vec<(usize, usize, Budget)>,

@@ -81,11 +81,19 @@ impl Network {
         self.last_listener_id += 1;
         let id = self.last_listener_id;
         self.listeners.insert((host, port), Listener { id, ..Listener::default() });
+        if env.hosts.is_node(host) {
+            self.last_listen_ns = env.now();
+        }
         Ok(OpOutput::Number(id))
     }
 
     pub(super) fn is_listening(&self, env: &Env, host: usize, port: Port) -> bool {
         env.hosts[host].has_process() && self.listeners.contains_key(&(host, port))
+    }
+
+    /// Whether the host listens on any port, as a server does and a job does not.
+    pub fn has_listener(&self, host: usize) -> bool {
+        self.listeners.keys().any(|(owner, _)| *owner == host)
     }
 
     pub fn limit_connections(&mut self, listener_id: u64, total: u64) {

@@ -67,6 +67,8 @@ pub(crate) struct Network {
     endpoints: Vec<Endpoint>,
     listeners: BTreeMap<(usize, Port), Listener>,
     last_listener_id: u64,
+    /// When a node last began to listen.
+    pub last_listen_ns: crate::Time,
     /// Indexed by host.
     read_throttles: Vec<SocketReadThrottle>,
     /// The number of [`MessageFault`]s on all links.

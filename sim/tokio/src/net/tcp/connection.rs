@@ -11,12 +11,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use events::{ReplyMonitor, ServerProblem};
 use host::Mutex;
 use host::backend::{Backend, CloseMode, ConnId, OpOutput};
 use host::tcp::{Keepalive, TcpSetting};
 use rustix::io::Errno;
 
 use crate::machine::Machine;
+use crate::machine::replies::Replies;
 use crate::machine::resource::Resources;
 use crate::net::IO_CLASS;
 use crate::net::port::BoundPort;
@@ -41,6 +43,7 @@ pub(super) struct Connection {
     resources: Arc<Resources>,
     id: ConnId,
     state: Mutex<State>,
+    replies: Option<Arc<Replies>>,
     /// The port of the side that has connected.
     pub own_port: Option<BoundPort>,
 }
@@ -100,6 +103,7 @@ impl Connection {
             resources: machine.resources.clone(),
             id,
             state: Mutex::new(state),
+            replies: machine.replies.clone(),
             own_port: None,
         }
     }
@@ -111,10 +115,16 @@ impl Connection {
             match state.receive.poll(&mut self.readers.context(), |it| it.submit_recv(self.id)) {
                 Poll::Ready(Ok(OpOutput::Frame(Some(burst)))) => {
                     state.received_bytes += burst.len() as usize;
-                    state.received.push_back(burst.to_bytes());
+                    let burst = burst.to_bytes();
+                    self.monitor(|it, now_ns| it.on_reply(now_ns, &burst));
+                    state.received.push_back(burst);
                 }
-                Poll::Ready(Ok(_)) => state.has_fin = true,
+                Poll::Ready(Ok(_)) => {
+                    self.monitor(ReplyMonitor::on_close);
+                    state.has_fin = true;
+                }
                 Poll::Ready(Err(error)) => {
+                    self.monitor(ReplyMonitor::on_close);
                     state.fail(error);
                     break;
                 }
@@ -123,6 +133,12 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    fn monitor(&self, observe: impl FnOnce(&mut ReplyMonitor, u64) -> Option<ServerProblem>) {
+        if let Some(replies) = &self.replies {
+            replies.observe((self.local, self.peer), observe);
+        }
     }
 
     pub fn try_readable(&self) -> io::Result<()> {
@@ -194,6 +210,10 @@ impl Connection {
         self.finish_send(state)?;
         // If a fault resets the connection here, the send fails.
         self.backend.reset_at_write(self.id);
+        self.monitor(|it, now_ns| {
+            it.on_request(now_ns, data);
+            None
+        });
         let mut sent = 0;
         while sent < data.len() && !state.has_failed {
             let len = self.backend.next_burst_len(self.id, data.len() - sent);
@@ -227,6 +247,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         _ = self.try_readable();
+        self.replies.iter().for_each(|replies| replies.on_drop((self.local, self.peer)));
         let has_unread_data = self.state.lock().received_bytes > 0;
         if has_unread_data || self.options.lock().linger == Some(Duration::ZERO) {
             return self.backend.close(self.id, CloseMode::Abort);

@@ -1,0 +1,79 @@
+//! Finds the operations of a run that are worth a replay: those that fail between successes, while no
+//! fault is active.
+
+use std::ops::Range;
+
+use seed::Time;
+
+use super::sample::{Stream, proves};
+use crate::common::operation_log::{Ending, FinishedOperation};
+
+/// A service has started once this many operations in a row, over this time, were answered.
+const STARTED_OPERATIONS_MIN: u64 = 20;
+const STARTED_NS_MIN: Time = 2_000_000_000;
+
+/// The operations between two faults.
+#[derive(Default)]
+pub(super) struct QuietPeriod {
+    /// The number of fault periods before it.
+    index: usize,
+    working_streams: Vec<Stream>,
+    /// The first operation with the worst ending, among those that a success in their stream precedes.
+    /// What fails before any success may have met a stale connection, or a server that is starting.
+    pub suspect: Option<FinishedOperation>,
+}
+
+impl QuietPeriod {
+    /// Starts over if a fault has come since the last operation. Ignores an operation that one overlaps.
+    pub fn record(&mut self, operation: &FinishedOperation, faults: &[Range<Time>]) {
+        if faults.last().is_some_and(|fault| fault.end > operation.invoked_ns) {
+            return;
+        }
+        if self.index != faults.len() {
+            *self = QuietPeriod { index: faults.len(), ..QuietPeriod::default() };
+        }
+        let is_working = self.working_streams.iter().any(|stream| proves(*stream, operation));
+        if operation.ending == Ending::Answered {
+            self.working_streams.extend((!is_working).then_some((operation.host, operation.class)));
+        } else if is_working && self.suspect.as_ref().is_none_or(|it| it.ending < operation.ending)
+        {
+            self.suspect = Some(operation.clone());
+        }
+    }
+}
+
+/// The errors before the first fault, of a service that had shown that it has started.
+#[derive(Default)]
+pub(super) struct ErrorsAfterStart {
+    /// The start and the length of the current run of operations without an error.
+    streak: Option<(Time, u64)>,
+    has_started: bool,
+    first: Option<FinishedOperation>,
+    is_followed_by_success: bool,
+}
+
+impl ErrorsAfterStart {
+    pub fn record(&mut self, operation: &FinishedOperation, is_before_faults: bool) {
+        match (operation.ending, &self.first) {
+            (Ending::Answered, Some(error)) => {
+                self.is_followed_by_success |= proves((operation.host, operation.class), error);
+            }
+            (_, Some(_)) => {}
+            _ if !is_before_faults => {}
+            (Ending::Answered, None) => {
+                let (since, count) = self.streak.get_or_insert((operation.ended_ns, 0));
+                *count += 1;
+                self.has_started |= *count >= STARTED_OPERATIONS_MIN
+                    && operation.ended_ns - *since >= STARTED_NS_MIN;
+            }
+            (Ending::Error, None) if self.has_started => self.first = Some(operation.clone()),
+            (Ending::Error | Ending::TimedOut, None) => self.streak = None,
+            (Ending::Declined, None) => {}
+        }
+    }
+
+    /// The first of them, unless its client has never succeeded again.
+    pub fn certain(&self) -> Option<&FinishedOperation> {
+        self.first.as_ref().filter(|_| self.is_followed_by_success)
+    }
+}
