@@ -1,6 +1,7 @@
 //! Reports of a sweep, each rendered from a [`SweepResult`](kernel::sweep::SweepResult): `summary`
 //! for the terminal, `json`, `html`, and `findings` for CI jobs, which has one module per format.
 
+mod baseline;
 mod coverage;
 mod failures;
 mod findings;
@@ -15,6 +16,7 @@ mod suite;
 mod summary;
 mod swarm_table;
 
+pub use baseline::BaselineReporter;
 pub use findings::{CiFiles, CiReporter};
 pub use html::SweepHtmlReport;
 pub use json::render_summary_json_line;

@@ -51,6 +51,8 @@
 
 // Public only for the other crates of this workspace.
 #[doc(hidden)]
+pub mod baseline;
+#[doc(hidden)]
 pub mod batch;
 pub(crate) mod budget;
 mod config;

@@ -1,5 +1,6 @@
 //! Tests of many runs: sweeps, their workers and reports, and determinism.
 
+mod baseline;
 mod budget;
 mod findings;
 mod interrupt;

@@ -2,12 +2,14 @@
 
 use std::path::PathBuf;
 
+use kernel::error::Error;
 use kernel::sweep::{FailurePolicy, InconclusiveTolerance};
-use report::sweep::{CiFiles, CiReporter};
+use report::sweep::{BaselineReporter, CiFiles, CiReporter};
 
 /// Flags that write CI reports and track known failures.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "CI options")]
+#[command(group(clap::ArgGroup::new("records").multiple(true)))]
 #[group(id = "findings")]
 pub struct CiReportArgs {
     /// Write a JUnit XML report, with one test case per kind of failure and one for the passing
@@ -23,14 +25,18 @@ pub struct CiReportArgs {
     pub failed_seeds: Option<PathBuf>,
     /// Read known failures, identified by class, check, code and place, from a file; a missing file
     /// counts as empty.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "records")]
     pub known: Option<PathBuf>,
     /// Fail only on failures that are not in the --known file or have become much more frequent, and
     /// if known ones end more than half of the seeds early.
     #[arg(long, requires = "known")]
     pub new_only: bool,
-    /// Record this sweep's failures in the --known file, replacing the entries for this scenario.
-    #[arg(long, requires = "known")]
+    /// Fail if a metric is clearly worse than in the sweep that was recorded in this file with --remember.
+    #[arg(long, value_name = "FILE", group = "records")]
+    pub baseline: Option<PathBuf>,
+    /// Record this sweep's failures in the --known file and its metrics in the --baseline file, replacing
+    /// the entries for this scenario.
+    #[arg(long, requires = "records")]
     pub remember: bool,
 }
 
@@ -44,6 +50,19 @@ impl CiReportArgs {
             known_failures: self.known.clone(),
             updates_known_failures: self.remember,
         }
+    }
+
+    /// Opens the file of `--baseline`, if there is one.
+    pub fn baseline(&self) -> Result<Option<BaselineReporter>, Error> {
+        let Some(path) = &self.baseline else { return Ok(None) };
+        if [&self.junit, &self.markdown, &self.failed_seeds, &self.known].contains(&&self.baseline)
+        {
+            return Err(Error::usage(format!(
+                "{} is named by more than one option; give each a different file",
+                path.display()
+            )));
+        }
+        BaselineReporter::new(path, self.remember).map(Some)
     }
 
     /// Returns the policy that decides which seeds fail the sweep, using the known failures in

@@ -42,7 +42,8 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let mut findings = CiReporter::new(session, &args.findings.ci_files(), false)?;
     args.search.read_memory()?;
     let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
-    let result =
+    let baseline = args.findings.baseline()?;
+    let mut result =
         kernel::sweep::merge_sweeps(session, &args.dirs, &args.out, &policy, &mut |event| {
             if let (SweepEvent::NextSeedResult { json, .. }, OutputFormat::Json) =
                 (event, args.format)
@@ -50,6 +51,7 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
                 print_stdout(&format!("{json}\n"));
             }
         })?;
+    let compared = baseline.map_or(Ok(()), |baseline| baseline.apply(session, &mut result));
     match args.format {
         OutputFormat::Json => {
             SweepSummary(&result)
@@ -62,5 +64,5 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     findings.add_sweep(&result)?;
     args.search.remember(&result)?;
     report.map(|mut report| report.add_scenario(&result)).transpose()?;
-    Ok(result.exit_code())
+    compared.map(|()| result.exit_code())
 }

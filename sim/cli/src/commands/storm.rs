@@ -23,6 +23,7 @@ use kernel::search::AimedRun;
 use kernel::seeds::Shard;
 use kernel::session::Session;
 use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
+use kernel::sweep::baseline::run_count_min;
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::run::text::format_labelled;
@@ -139,6 +140,9 @@ pub struct StormArgs {
     /// Inject only the final fault (see --final-fault).
     #[arg(long)]
     pub calm: bool,
+    /// Fail a seed in which a metric exceeds this bound, such as 'write_p99 <= 50ms' (repeatable).
+    #[arg(long = "bound", value_name = "BOUND")]
+    pub bounds: Vec<String>,
     /// A `[[fault]]` table to add, for `Storm::fault`.
     #[arg(long = "fault-table", value_name = "TOML", hide = true)]
     pub fault_tables: Vec<String>,
@@ -207,6 +211,7 @@ impl StormArgs {
         storm.spread_clients = self.spread_clients;
         storm.load_duration = self.duration;
         storm.final_fault_only = self.calm;
+        storm.bounds = self.bounds.clone();
         storm.fault_tables = self.fault_tables.clone();
         storm.setup_command = self.setup_command.clone();
         storm.allow_stale_reads = self.checks.allow_stale_reads;
@@ -220,6 +225,7 @@ impl StormArgs {
 /// Generates a scenario from the arguments, sweeps it and prints the results.
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
+    let baseline = args.findings.baseline()?;
     let (scenario_path, ProbeReport { omissions, failing_settings, .. }) =
         args.to_storm(session)?.write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
     if args.save.is_some() && !args.sets.is_empty() {
@@ -231,7 +237,8 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
     let mut findings = args.findings.clone();
-    if failing_settings.is_some() {
+    let has_failed_probe = failing_settings.is_some();
+    if has_failed_probe {
         // No fault is tested then, so the storm can neither pass nor show that a known failure is gone.
         findings.new_only = false;
         findings.remember = false;
@@ -242,6 +249,8 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.overrides = overrides.clone();
     let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
+    let given_seeds =
+        given_seeds.or(baseline.as_ref().map(|_| 0..run_count_min(args.search.is_given())));
     config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
     config.site_memory = site_memory;
     config.seeds = given_seeds.or(Some(DEFAULT_RUNS));
@@ -263,11 +272,12 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         prints_json_summary: false,
         html_report,
         ci_reporter,
+        baseline: baseline.filter(|_| !has_failed_probe),
         swarm_table: None,
     };
     let reports = Arc::new(Mutex::new(reports));
     let Some((result, code)) =
-        super::sweep::run_and_report(&sweep, &reports, &InterruptHandler::install()?)?
+        super::sweep::run_and_report(session, &sweep, &reports, &InterruptHandler::install()?)?
     else {
         return Ok(exit::INTERRUPTED);
     };

@@ -13,13 +13,15 @@ use kernel::internal::{ci_weight, share_of_budget};
 use kernel::outcome::exit;
 use kernel::parallel::lock_ignoring_poison;
 use kernel::session::Session;
+use kernel::sweep::baseline::run_count_min;
 use kernel::sweep::{
     ResultsDirectory, ResumeMode, SeedListFile, Sweep, SweepConfig, SweepEvent, SweepResult,
 };
 use report::interrupt::InterruptHandler;
 use report::progress::{self, ProgressLine};
 use report::sweep::{
-    CiReporter, SwarmTable, SweepHtmlReport, SweepSummary, render_summary_json_line,
+    BaselineReporter, CiReporter, SwarmTable, SweepHtmlReport, SweepSummary,
+    render_summary_json_line,
 };
 use report::terminal::{print_stderr, print_stdout};
 
@@ -118,6 +120,7 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
     let ci_reporter =
         CiReporter::new(session, &args.findings.ci_files(), target != SweepTarget::Scenario)?;
     let config = build_sweep_config(args, target, &ci_reporter)?;
+    let baseline = args.findings.baseline()?;
     let budget = config.time_budget;
     let sweeps = prepare_sweeps(session, &names, config)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
@@ -134,10 +137,11 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
         prints_json_summary: true,
         html_report,
         ci_reporter,
+        baseline,
         swarm_table,
     };
     let reports = Arc::new(Mutex::new(reports));
-    let codes = run_in_sequence(sweeps, budget, &args.search, &reports);
+    let codes = run_in_sequence(session, sweeps, budget, &args.search, &reports);
     lock_ignoring_poison(&reports).print_swarm_table();
     let Some(codes) = codes? else { return Ok(exit::INTERRUPTED) };
     if target == SweepTarget::All && is_human {
@@ -150,6 +154,7 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
 /// Runs and reports each sweep, within its share of any `budget`. Returns their exit codes, or
 /// `None` if one was interrupted.
 fn run_in_sequence(
+    session: &Session,
     sweeps: Vec<Sweep<'_>>,
     budget: Option<Duration>,
     search: &SearchArgs,
@@ -172,7 +177,7 @@ fn run_in_sequence(
                 std::process::exit(exit::INTERRUPTED);
             }
         });
-        let Some((result, code)) = run_and_report(&sweep, reports, &interrupt)? else {
+        let Some((result, code)) = run_and_report(session, &sweep, reports, &interrupt)? else {
             return Ok(None);
         };
         search.remember(&result)?;
@@ -206,6 +211,9 @@ fn build_sweep_config(
     config.time_budget = args.budget.or(has_default_budget.then_some(NODE_BUDGET));
     if let Some(dir) = runner.out.clone().filter(|_| target != SweepTarget::Scenario) {
         config.results_dir = ResultsDirectory::SubdirectoryOf(dir);
+    }
+    if args.findings.baseline.is_some() {
+        config.budget_seeds_min = run_count_min(config.run_spec.search);
     }
     config.renew_plans = args.keep;
     config.failure_policy = args.findings.sweep_failure_policy(findings, runner.tolerance.into());
@@ -244,6 +252,7 @@ fn prepare_sweeps<'a>(
 /// Runs the sweep of one scenario and reports it, even after an interrupt or an error. Returns its
 /// result and exit code, or `None` if it was interrupted.
 pub fn run_and_report(
+    session: &Session,
     sweep: &Sweep<'_>,
     reports: &Arc<Mutex<SweepOutputs>>,
     interrupt: &InterruptHandler,
@@ -300,9 +309,11 @@ pub fn run_and_report(
             .write_summary_and_reports(&handle.close_and_collect(Some(exit::INTERRUPTED)));
         return Ok(None);
     }
-    let result = handle.close_and_collect(None);
-    let code = lock_ignoring_poison(reports).write_summary_and_reports(&result);
-    Ok(Some((result, code)))
+    let mut result = handle.close_and_collect(None);
+    let mut reports = lock_ignoring_poison(reports);
+    let compared = reports.baseline.as_ref().map_or(Ok(()), |it| it.apply(session, &mut result));
+    let code = reports.write_summary_and_reports(&result);
+    compared.map(|()| Some((result, code)))
 }
 
 /// The outputs that a sweep's results are written to.
@@ -315,6 +326,8 @@ pub struct SweepOutputs {
     pub html_report: Option<SweepHtmlReport>,
     /// The files for CI.
     pub ci_reporter: CiReporter,
+    /// The file of `--baseline`.
+    pub baseline: Option<BaselineReporter>,
     /// The table that closes the sweep of a node.
     pub swarm_table: Option<SwarmTable>,
 }

@@ -1,7 +1,7 @@
 //! Says where the time of a run went: in its operations, at its resources, and before its elections.
 
 pub(crate) mod changes;
-mod wording;
+pub(crate) mod wording;
 
 use host::human::{count_with_noun, format_percent, format_thousands};
 use kernel::internal::{

@@ -8,6 +8,7 @@ use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
 use kernel::saved_plans::PlanReplayReport;
 use kernel::search::SiteTotals;
+use kernel::sweep::baseline::BaselineComparison;
 use kernel::sweep::coverage::StateFaultCoverage;
 use kernel::sweep::tally::RecurringNote;
 use kernel::sweep::tally::SurvivedCrashes;
@@ -49,6 +50,7 @@ struct SweepSummaryJson<'a> {
     measures: BTreeMap<&'a str, MetricSummaryJson<'a>>,
     coverage: Option<CoverageJson<'a>>,
     kept: &'a [PlanReplayReport],
+    baseline: Option<&'a BaselineComparison>,
     origin: Option<&'a RunProvenance>,
     other_build: bool,
     differs: Option<&'a [String]>,
@@ -160,6 +162,7 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
             .collect(),
         coverage: coverage_json(&tally.coverage),
         kept: &result.replayed_plans,
+        baseline: result.baseline.as_ref(),
         origin: result.build_origin.as_ref(),
         other_build: result.build_mismatch.is_some(),
         differs: result

@@ -186,6 +186,7 @@ impl SweepSummary<'_> {
             self.render_metrics(),
             // Last, so that they are on the screen when the sweep ends.
             failures,
+            self.render_baseline(colour),
         ];
         let mut text: String =
             parts.into_iter().filter(|p| !p.is_empty()).map(|p| format!("{p}\n")).collect();
@@ -218,6 +219,7 @@ impl SweepSummary<'_> {
             )
             .chain(ended)
             .chain(kept)
+            .chain([self.render_baseline(colour)])
             .chain([self.render_verdict(colour)])
             .collect()
     }

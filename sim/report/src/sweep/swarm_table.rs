@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use kernel::evidence::NoteKind;
 use kernel::outcome::exit;
 use kernel::sweep::SweepResult;
 
@@ -64,11 +65,15 @@ impl SwarmTable {
 
 /// The verdict, with the `sometimes` checks that no seed reached.
 fn describe_result(result: &SweepResult) -> String {
-    let verdict = SweepSummary(result).verdict_label().1;
+    let mut verdict = SweepSummary(result).verdict_label().1.to_string();
+    let warning_count = result.tally.recurring_notes(NoteKind::Warning).count();
+    if warning_count > 0 {
+        verdict += &format!(", {}", count_with_noun(warning_count, "warnings"));
+    }
     let unreached = result.tally.sometimes_counts.iter().filter(|(_, it)| it.times_reached == 0);
     let names: Vec<&str> = unreached.map(|(name, _)| name.as_str()).collect();
     if names.is_empty() {
-        verdict.into()
+        verdict
     } else {
         format!("{verdict} (never reached: {})", names.join(", "))
     }
@@ -84,5 +89,12 @@ fn render_failures(result: &SweepResult, colour: ColourMode) -> String {
         line(&kind.check, &SweepSummary(result).rerun_command(&failures.first_example.failed_seed))
     });
     let plans = result.replayed_plans.iter().filter(|plan| plan.code != exit::OK);
-    seeds.chain(plans.map(|plan| line(&plan.check, &plan.again))).collect()
+    let worst = result.baseline.iter().filter_map(|comparison| comparison.regressions.first());
+    let worst = worst.map(|it| {
+        line(
+            &format!("{} is worse", it.metric),
+            &SweepSummary(result).command_for_seed("run", it.seed),
+        )
+    });
+    seeds.chain(plans.map(|plan| line(&plan.check, &plan.again))).chain(worst).collect()
 }

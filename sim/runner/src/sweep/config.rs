@@ -38,6 +38,9 @@ pub struct SweepConfig {
     /// `ci.seconds`, and lifts the default end of `seeds`.
     #[doc(hidden)]
     pub time_budget: Option<Duration>,
+    /// The seeds that run however small that budget is, if the caller needs more than a verdict does.
+    #[doc(hidden)]
+    pub budget_seeds_min: u64,
     /// How seeds are run.
     pub worker_config: WorkerConfig,
     /// Where results are stored.

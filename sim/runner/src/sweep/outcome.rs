@@ -7,6 +7,7 @@ use std::time::Duration;
 use seed::outcome::exit;
 use seed::scenario::Scenario;
 
+use super::baseline::BaselineComparison;
 use super::other_build::BuildMismatch;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::tally::SweepTally;
@@ -40,6 +41,9 @@ pub struct SweepResult {
     pub build_mismatch: Option<BuildMismatch>,
     /// A warning that seeds from a list of recorded failures have now passed.
     pub not_reproduced_warning: Option<String>,
+    /// How its metrics compare with those of an earlier sweep, if that was asked for.
+    #[doc(hidden)]
+    pub baseline: Option<BaselineComparison>,
     /// The exit code of an interrupt or error that ended the sweep early.
     pub abort_exit_code: Option<i32>,
     /// The wall time of this invocation.
@@ -93,6 +97,7 @@ impl SweepResult {
             build_origin: None,
             build_mismatch: None,
             not_reproduced_warning: None,
+            baseline: None,
             abort_exit_code: None,
             elapsed: Duration::ZERO,
             results_path: PathBuf::new(),
@@ -122,6 +127,15 @@ impl SweepResult {
 
     fn exit_code_of_plans_and_gaps(&self) -> i32 {
         let incomplete = if self.merge_gaps.is_empty() { exit::OK } else { exit::VACUOUS };
-        worst_exit_code([saved_plans::saved_plans_exit_code(&self.replayed_plans), incomplete])
+        let against_baseline = match &self.baseline {
+            Some(comparison) if !comparison.regressions.is_empty() => exit::LIVENESS,
+            Some(comparison) if comparison.not_compared.is_some() => exit::VACUOUS,
+            _ => exit::OK,
+        };
+        worst_exit_code([
+            saved_plans::saved_plans_exit_code(&self.replayed_plans),
+            incomplete,
+            against_baseline,
+        ])
     }
 }

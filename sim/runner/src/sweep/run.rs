@@ -338,7 +338,7 @@ impl LockedSweep<'_> {
         let mut tasks = self.tasks;
         if self.budget_deadline.is_some() {
             tasks.deadline = self.budget_deadline;
-            tasks.guarantee_runs(budget::SEEDS_MIN.min(ci.seeds));
+            tasks.guarantee_runs(budget::SEEDS_MIN.min(ci.seeds).max(config.budget_seeds_min));
         } else if config.apply_ci_time_limit {
             tasks.deadline = Some(Instant::now() + Duration::from_secs(ci.seconds));
         }

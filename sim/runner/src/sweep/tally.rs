@@ -513,6 +513,11 @@ impl SweepTally {
         self.metric_samples.keys().map(String::as_str)
     }
 
+    /// Each seed that has the metric `name`, with its value.
+    pub(super) fn metric_values(&self, name: &str) -> impl Iterator<Item = (u64, f64)> {
+        self.metric_samples.get(name).into_iter().flat_map(MetricSamples::by_seed)
+    }
+
     /// Summarises the metric `name` over all seeds.
     pub fn metric_summary(&self, name: &str) -> Option<MetricSummary<'_>> {
         self.metric_samples.get(name)?.summarise(name)

@@ -62,7 +62,7 @@ pub(super) fn describe_repeats(share: &Share) -> String {
 }
 
 /// Says what the time is spent on, and where.
-pub(super) fn describe_share(share: &Share, labels: &HostLabels) -> String {
+pub(crate) fn describe_share(share: &Share, labels: &HostLabels) -> String {
     let at = describe_places(&share.places, labels);
     // A file's name may have a line break, which would split the share's line.
     let subject = &*share.subject.replace('\n', "\\n");

@@ -61,6 +61,10 @@ impl MetricSamples {
         self.values.push((value, seed));
     }
 
+    pub fn by_seed(&self) -> impl Iterator<Item = (u64, f64)> {
+        self.values.iter().map(|(value, seed)| (*seed, *value))
+    }
+
     pub fn summarise(&self, name: &str) -> Option<MetricSummary<'_>> {
         let mut sorted = self.values.clone();
         sorted.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
