@@ -2,6 +2,7 @@
 
 mod accuracy;
 mod clients;
+mod degraded;
 mod hears;
 mod histories;
 mod incidents;
