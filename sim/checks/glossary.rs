@@ -121,7 +121,8 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "ms",
         "The median latency of the writes in calm parts of the load. After a fault, a restart or a \
          transfer of leadership, the load is calm again when as much time as the fault lasted and \
-         another 2 s have passed, and an operation has succeeded."
+         another 2 s have passed, and an operation has succeeded. Few seeds of a default storm \
+         have such a part; `--calm` gives all of them one."
     ),
     ("calm_write_p99", "ms", "The 99th percentile of the latency that `calm_write_p50` measures."),
     ("calm_write_max", "ms", "The maximum of the latency that `calm_write_p50` measures."),
@@ -146,7 +147,7 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "outage_after_fault_max",
         "ms",
         "The longest time without a successful write after a fault had ended, and after the last \
-         node had begun to listen, become ready or been elected. Only writes that were invoked \
+         node had begun to listen, become ready or been elected. Only operations that were invoked \
          after the fault count."
     ),
     (
@@ -285,6 +286,7 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "The peak disk space that all files of one node occupy, including deleted files that are \
          still open.",
     ),
+    ("files_max", "count", "The peak number of files on one node's disk."),
     (
         "open_files_max",
         "count",

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 
 use events::{HistoryEvent, ReplyEvent, Request, ServerProblem};
 use judge::recorded::JepsenEventType;
@@ -22,6 +23,8 @@ pub(crate) enum Ending {
     Declined,
     /// The client gave up waiting.
     TimedOut,
+    /// The server closed a connection that had worked. The request may have crossed the close.
+    Closed,
     /// A server error, a malformed reply, a dropped request, or a failed test command.
     Error,
 }
@@ -55,6 +58,8 @@ struct OpenOperation {
 #[derive(Default)]
 struct HistoryClient {
     run_started_ns: Time,
+    /// When it last printed the end of an operation, or else started its run.
+    last_ended_ns: Time,
     prints_operations: bool,
     has_printed_failure: bool,
     /// The server and the problem that explain its next event.
@@ -115,9 +120,13 @@ impl OpenOperation {
 
 impl HistoryClient {
     /// How the server's problem, if there was one, ends an operation that did not succeed.
-    fn take_ending(&mut self) -> Option<(Ending, String)> {
+    /// It has taken at most `length_ns`.
+    fn take_ending(&mut self, length_ns: Time) -> Option<(Ending, String)> {
         let (server, problem) = self.problem.take()?;
         let ending = match problem {
+            // That is an earlier message, which may need no reply.
+            ServerProblem::Silence(waited_ns) if waited_ns > length_ns => return None,
+            ServerProblem::ClosedAfterUse => Ending::Closed,
             ServerProblem::Error(_) | ServerProblem::Silence(DROPPED_AFTER_NS..) => Ending::Error,
             ServerProblem::Silence(_) => Ending::TimedOut,
             ServerProblem::Refusal(_) => Ending::Declined,
@@ -125,22 +134,32 @@ impl HistoryClient {
         Some((ending, format!("{server} {problem}")))
     }
 
-    fn complete(&mut self, request: &Request, kind: JepsenEventType) -> (Ending, String) {
+    fn complete(
+        &mut self,
+        request: &Request,
+        kind: JepsenEventType,
+        period: Range<Time>,
+    ) -> (Ending, String) {
+        self.last_ended_ns = period.end;
         self.prints_operations = true;
         self.has_printed_failure |= kind != JepsenEventType::Ok;
-        let (ending, cause) = self.take_ending().unwrap_or((Ending::Declined, String::new()));
+        let is_silence = matches!(self.problem, Some((_, ServerProblem::Silence(_))));
+        let (ending, cause) = self
+            .take_ending(period.end - period.start)
+            .unwrap_or((Ending::Declined, String::new()));
         // A lock or an empty queue may keep a client waiting.
         let may_wait = matches!(&*request.f, "acquire" | "dequeue" | "drain" | "poll");
         let is_definite = kind == JepsenEventType::Fail && !is_unconditional(request);
         if kind == JepsenEventType::Ok || is_definite || may_wait {
             return (Ending::Answered, String::new());
         }
-        (ending, cause)
+        // A read may be a long poll.
+        (if is_silence && request.is_read() { ending.min(Ending::TimedOut) } else { ending }, cause)
     }
 
     /// A run is an operation if its client prints none, or if it fails without printing why.
-    fn exit(&mut self, code: i32) -> Option<(Ending, String)> {
-        let known = self.take_ending();
+    fn exit(&mut self, code: i32, now: Time) -> Option<(Ending, String)> {
+        let known = self.take_ending(now - self.last_ended_ns);
         match code {
             0 => (!self.prints_operations).then(|| (Ending::Answered, String::new())),
             _ if self.has_printed_failure => None,
@@ -220,6 +239,7 @@ impl OperationLog {
                 let prints_operations = client.prints_operations;
                 *client = HistoryClient {
                     run_started_ns: observed.at,
+                    last_ended_ns: observed.at,
                     prints_operations,
                     ..Default::default()
                 };
@@ -234,10 +254,15 @@ impl OperationLog {
                 return None;
             }
             HistoryEvent::Completed { id, request, kind, .. } => {
-                (self.open.remove(&(host, *id))?, client.complete(request, *kind))
+                let open = self.open.remove(&(host, *id))?;
+                (open, client.complete(request, *kind, open.invoked_ns..observed.at))
             }
             HistoryEvent::Reported { request, kind, .. } => {
-                (OpenOperation::of_request(request, observed.at), client.complete(request, *kind))
+                let period = client.last_ended_ns..observed.at;
+                (
+                    OpenOperation::of_request(request, observed.at),
+                    client.complete(request, *kind, period),
+                )
             }
             HistoryEvent::RunExited { code } => {
                 let run = OpenOperation {
@@ -245,7 +270,7 @@ impl OperationLog {
                     invoked_ns: client.run_started_ns,
                     replaced_key: None,
                 };
-                (run, client.exit(*code)?)
+                (run, client.exit(*code, observed.at)?)
             }
             _ => return None,
         };

@@ -37,6 +37,9 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
 /// A service gets at least this long to become healthy again, as for circuit breakers and DNS caches.
 const RECOVERY_NS_MIN: Time = 120_000_000_000;
 
+/// The share of requests that may cross a correct server's close of their connection.
+const CHANCE_SHARE: f64 = 0.01;
+
 /// What the evidence so far amounts to.
 enum Judgement {
     Healthy,
@@ -65,6 +68,8 @@ struct ServiceHealthy {
     /// In a control run, the operations of its renewed load.
     renewed: Option<Vec<FinishedOperation>>,
     samples: BTreeMap<RenewedLoad, Sample>,
+    /// False if another check has failed the run first.
+    has_concluded: bool,
 }
 
 fn cause_of(operation: Option<&FinishedOperation>) -> String {
@@ -80,8 +85,9 @@ impl ServiceHealthy {
         }
         self.operation_count += 1;
         let faults = view.fault_periods();
-        // A read-back retries until it succeeds, also without a final fault.
-        self.errors_after_start.record(&operation, faults.is_empty() && !self.is_after_final_fault);
+        // The end of the load kills the clients, which may hold locks, so it is a fault too.
+        let is_undisturbed = faults.is_empty() && view.phase_times().load_ended.is_none();
+        self.errors_after_start.record(&operation, is_undisturbed);
         let period = match faults {
             _ if self.is_after_final_fault => &mut self.after_final_fault,
             [] => &mut self.before_faults,
@@ -107,16 +113,22 @@ impl ServiceHealthy {
         let Some(baseline) = self.samples.get(&self.baseline_load()) else {
             return Judgement::Needs(self.baseline_load());
         };
-        if baseline.exceeds(Ending::Error, self.allowed_share) {
+        let tolerated = self.allowed_share.max(CHANCE_SHARE);
+        let limits = [(Ending::Error, self.allowed_share), (Ending::Closed, tolerated)];
+        if let Some((least, _)) =
+            limits.into_iter().find(|(least, share)| baseline.exceeds(*least, *share))
+        {
             let detail = format!(
                 "{}; in a replay that gave the servers {} to start, {} ended with an error",
-                cause_of(baseline.example(Ending::Error)),
+                cause_of(baseline.example(least)),
                 format_seconds(self.settle_ns),
-                baseline.describe(Ending::Error)
+                baseline.describe(least)
             );
             return Self::errors_without_faults(suspect, &detail);
         }
-        if !baseline.exceeds(Ending::TimedOut, self.allowed_share.max(0.01)) {
+        if !baseline.exceeds(Ending::TimedOut, self.allowed_share)
+            || baseline.count(Ending::TimedOut) == baseline.count(Ending::Closed)
+        {
             return Judgement::Healthy;
         }
         Judgement::Suspicious(format!(
@@ -161,10 +173,11 @@ impl ServiceHealthy {
         let idle = format_seconds(late.idle_ns);
         let Some(least) = endings.into_iter().find(|least| is_worse(sample, *least)) else {
             return Judgement::Suspicious(format!(
-                "requests keep failing for a while after {when}; in a replay with new clients, {} did{}. \
-                 After {idle} without load, the service is healthy again",
+                "requests keep failing for some time after {when}; in a replay with new clients, {} did{}. \
+                 After {idle} without load, it was {}, which could be chance",
                 soon.describe(Ending::Declined),
-                cause_of(soon.example(Ending::Declined))
+                cause_of(soon.example(Ending::Declined)),
+                sample.describe(Ending::Declined)
             ));
         };
         let text = format!(
@@ -187,7 +200,9 @@ impl ServiceHealthy {
     }
 
     fn judge(&self, view: &CheckView<'_>) -> Judgement {
-        if let Some((finding, at_ns)) = self.lost_request.clone() {
+        if let Some((finding, at_ns)) =
+            self.lost_request.clone().filter(|_| self.allowed_share == 0.0)
+        {
             return Judgement::Degraded(
                 finding,
                 ViolationKind::new("without_faults").timed_out_at(at_ns),
@@ -201,21 +216,16 @@ impl ServiceHealthy {
         if view.phase_times().load_ended.is_none() {
             return Judgement::Healthy;
         }
-        let early = self.before_faults.suspect.as_ref();
-        // A service that declines requests all the time, as under a rate limit, needs no replay for that.
-        let is_news =
-            |suspect: &&FinishedOperation| suspect.ending > Ending::Declined || early.is_none();
+        let early = self.before_faults.suspect.as_ref().filter(|it| it.ending > Ending::Declined);
         let stages = [
             (ProbeStage::AfterHeal, &self.after_heal),
             (ProbeStage::AfterReadBack, &self.after_final_fault),
         ];
         let recoveries = stages.into_iter().filter_map(|(stage, period)| {
-            Some(self.judge_recovery(stage, period.suspect.as_ref().filter(is_news)?, view))
+            Some(self.judge_recovery(stage, period.suspect_against(&self.before_faults)?, view))
         });
         let mut result = Judgement::Healthy;
-        for judgement in
-            early.filter(is_news).map(|it| self.judge_baseline(it)).into_iter().chain(recoveries)
-        {
+        for judgement in early.map(|it| self.judge_baseline(it)).into_iter().chain(recoveries) {
             match judgement {
                 Judgement::Healthy => {}
                 Judgement::Suspicious(_) => result = judgement,
@@ -280,6 +290,7 @@ impl Check for ServiceHealthy {
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
+        self.has_concluded = true;
         match self.judge(view) {
             Judgement::Degraded(finding, _) => Conclusion::Violated(finding),
             _ => Conclusion::Holds,
@@ -299,7 +310,7 @@ impl Check for ServiceHealthy {
     }
 
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
-        Some(Box::new(Sample::of(self.renewed.as_deref().unwrap_or_default())))
+        Some(Box::new(Sample::of(self.renewed.as_deref()?)))
     }
 
     fn apply_control_result(&mut self, run: ControlRun, result: ControlResult) {
@@ -316,14 +327,16 @@ impl Check for ServiceHealthy {
                  other clients use `requests_succeed` and `check.bounds`",
             );
         }
-        if let Judgement::Suspicious(text) = self.judge(view) {
-            evidence.notes.push(RunNote::new(
-                NoteKind::Warning,
-                view.now(),
-                view.host_name(0),
-                text,
-            ));
-        }
+        let text = match self.judge(view) {
+            Judgement::Suspicious(text) => text,
+            Judgement::Needs(_) if self.has_concluded => {
+                "requests fail between successes while no fault is active; the replay that would tell \
+                 whether that lasts has ended early"
+                    .into()
+            }
+            _ => return evidence,
+        };
+        evidence.notes.push(RunNote::new(NoteKind::Warning, view.now(), view.host_name(0), text));
         evidence
     }
 }

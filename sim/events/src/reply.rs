@@ -9,9 +9,9 @@ const STATUS_BYTES_MAX: usize = 64;
 const SILENCE_NS_MIN: u64 = 100_000_000;
 /// A close that comes sooner after a request was on its way before the request.
 const ROUND_TRIP_NS_MIN: u64 = 20_000;
-/// A server may close a connection after any reply. It has not, if the connection then stays open for
-/// this long.
-const KEPT_OPEN_NS_MIN: u64 = 5_000_000;
+/// Two pauses that differ by less are the same to a server.
+const JITTER_NS: u64 = 100_000;
+const CLOSES: &str = "closes the connection without a reply";
 const HTTP_METHODS: [&[u8]; 6] =
     [b"GET /", b"PUT /", b"POST /", b"DELETE /", b"PATCH /", b"HEAD /"];
 
@@ -20,6 +20,8 @@ const HTTP_METHODS: [&[u8]; 6] =
 pub enum ServerProblem {
     /// It did what no correct server does. The text follows its name: "replies `HTTP 500`".
     Error(String),
+    /// It closed a connection that had had replies, in place of the next one.
+    ClosedAfterUse,
     /// It declined, with this status.
     Refusal(String),
     /// The client gave up after this many nanoseconds.
@@ -30,6 +32,7 @@ impl std::fmt::Display for ServerProblem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             ServerProblem::Error(what) => f.write_str(what),
+            ServerProblem::ClosedAfterUse => f.write_str(CLOSES),
             ServerProblem::Refusal(status) => write!(f, "replies `{status}`"),
             ServerProblem::Silence(ns) => write!(f, "does not reply within {} ms", ns / 1_000_000),
         }
@@ -62,6 +65,8 @@ pub struct ReplyMonitor {
     /// The requests that have had a reply.
     reply_count: u64,
     last_reply_ns: u64,
+    /// The longest pause after which a request has had a reply.
+    survived_idle_ns: u64,
     /// When the client began to send the request that has no reply yet.
     waiting_since_ns: Option<u64>,
 }
@@ -77,9 +82,13 @@ impl ReplyMonitor {
 
     /// `data` arrives.
     pub fn on_reply(&mut self, now_ns: u64, data: &[u8]) -> Option<ServerProblem> {
-        self.last_reply_ns = now_ns;
+        let idle_since_ns = std::mem::replace(&mut self.last_reply_ns, now_ns);
         // Only the start of a reply has its status.
-        self.waiting_since_ns.take()?;
+        let requested_ns = self.waiting_since_ns.take()?;
+        if self.reply_count > 0 {
+            self.survived_idle_ns =
+                self.survived_idle_ns.max(requested_ns.saturating_sub(idle_since_ns));
+        }
         self.reply_count += 1;
         let start = &data[..data.len().min(STATUS_BYTES_MAX)];
         let may_be_http = start.starts_with(b"HTTP/") || b"HTTP/".starts_with(start);
@@ -93,10 +102,17 @@ impl ReplyMonitor {
     /// The server closes or resets the connection.
     pub fn on_close(&mut self, now_ns: u64) -> Option<ServerProblem> {
         let requested_ns = self.waiting_since_ns.take()?;
-        let was_kept_open =
-            self.reply_count >= 2 && requested_ns >= self.last_reply_ns + KEPT_OPEN_NS_MIN;
-        (now_ns >= requested_ns + ROUND_TRIP_NS_MIN && (self.reply_count == 0 || was_kept_open))
-            .then(|| ServerProblem::Error("closes the connection without a reply".into()))
+        if now_ns < requested_ns + ROUND_TRIP_NS_MIN {
+            return None;
+        }
+        if self.reply_count == 0 {
+            return Some(ServerProblem::Error(CLOSES.into()));
+        }
+        // A server may take one request per connection. And after a longer pause than any before, the
+        // request may have crossed an idle timeout.
+        let idle_ns = requested_ns.saturating_sub(self.last_reply_ns);
+        (self.reply_count > 1 && idle_ns <= self.survived_idle_ns + JITTER_NS)
+            .then_some(ServerProblem::ClosedAfterUse)
     }
 
     /// The problem, if the client gives up now.
@@ -106,8 +122,8 @@ impl ReplyMonitor {
     }
 }
 
-/// Recognises the errors of HTTP, Redis and memcached. A redirect, a conflict, a rate limit
-/// and an unavailable or unimplemented service decline a request (RFC 9110, 15), and so does any error of Redis.
+/// Recognises the errors of HTTP, Redis and memcached. A redirect, a conflict, a limit and an unavailable
+/// or unimplemented service decline a request (RFC 9110, 15), and so does any error of Redis.
 fn problem_in_status(start: &[u8]) -> Option<ServerProblem> {
     if !matches!(start.first(), Some(b'H' | b'-' | b'S')) {
         return None;
@@ -115,13 +131,13 @@ fn problem_in_status(start: &[u8]) -> Option<ServerProblem> {
     let start = String::from_utf8_lossy(start);
     let mut words = start.split_whitespace();
     match (words.next()?, words.next().and_then(|code| code.parse::<u16>().ok())) {
-        (
-            "HTTP/1.0" | "HTTP/1.1",
-            Some(code @ (300..=399 | 408 | 409 | 412 | 421 | 423 | 425 | 429 | 501 | 503 | 505)),
-        ) => Some(ServerProblem::Refusal(format!("HTTP {code}"))),
-        ("HTTP/1.0" | "HTTP/1.1", Some(code @ 500..=599)) => {
+        ("HTTP/1.0" | "HTTP/1.1", Some(code @ (500 | 502 | 504))) => {
             Some(ServerProblem::Error(format!("replies `HTTP {code}`")))
         }
+        (
+            "HTTP/1.0" | "HTTP/1.1",
+            Some(code @ (300..=399 | 408 | 409 | 412 | 421..=429 | 501..)),
+        ) => Some(ServerProblem::Refusal(format!("HTTP {code}"))),
         ("SERVER_ERROR", _) => Some(ServerProblem::Error("replies `SERVER_ERROR`".into())),
         (error, _) => {
             let name = error.strip_prefix('-')?;
@@ -154,6 +170,7 @@ mod tests {
             ("HTTP/1.0 502 Bad Gateway", "replies `HTTP 502`"),
             ("\x01\x02 junk", "sends a reply that is not HTTP"),
             ("HTTP/1.1 503 Busy", "refusal"),
+            ("HTTP/1.1 507 Over quota", "refusal"),
             ("HTTP/1.1 429 Slow down", "refusal"),
             ("HTTP/1.1 409 Conflict", "refusal"),
             ("HTTP/1.1 200 500", "answer"),
@@ -169,15 +186,18 @@ mod tests {
     fn a_close_drops_a_request_only_if_the_connection_was_usable() {
         let drops = |reply_count: u64, idle_ns: u64, wait_ns: u64| {
             let mut monitor = ReplyMonitor::default();
+            let mut now = 0;
             for _ in 0..reply_count {
-                monitor.on_request(0, b"ping");
-                monitor.on_reply(0, b"pong");
+                now += 30 * MS;
+                monitor.on_request(now, b"ping");
+                monitor.on_reply(now, b"pong");
             }
-            monitor.on_request(idle_ns, b"ping");
-            monitor.on_close(idle_ns + wait_ns).is_some()
+            monitor.on_request(now + idle_ns, b"ping");
+            monitor.on_close(now + idle_ns + wait_ns).is_some()
         };
-        assert!(drops(0, 0, MS) && drops(5, 20 * MS, MS));
-        // One request for each connection; a limit on requests; an idle timeout.
-        assert!(!drops(1, 20 * MS, MS) && !drops(5, 0, MS) && !drops(5, 20 * MS, 0));
+        assert!(drops(0, 0, MS) && drops(5, 20 * MS, MS) && drops(5, 0, MS));
+        // One request for each connection;  an idle timeout.
+        assert!(!drops(1, 20 * MS, MS) && !drops(5, 31 * MS, MS));
+        assert!(!drops(5, 20 * MS, 0), "the close was there before the request");
     }
 }

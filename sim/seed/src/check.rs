@@ -75,7 +75,7 @@ impl CheckView<'_> {
     /// Whether the host's program is restarted after a failure.
     #[doc(hidden)]
     pub fn has_restart_policy(&self, host: usize) -> bool {
-        self.world.supervisor.spec(host).is_some_and(|spec| spec.restart.restarts())
+        self.world.supervisor.restarts(host)
     }
 
     /// The number of hosts, including clients.
@@ -201,7 +201,7 @@ impl CheckView<'_> {
         self.world.storage.disk(host).file_count_with_prefix(prefix)
     }
 
-    /// The exact peak so far of a node's `DiskUsed`, `OpenFiles` or `Connections`. `None` if the nodes
+    /// The exact peak so far of a node's `DiskUsed`, `FileCount`, `OpenFiles` or `Connections`. `None` if the nodes
     /// keep them in madsim, where the models cannot count them.
     #[doc(hidden)]
     pub fn peak_of(&self, node: usize, quantity: Quantity) -> Option<u64> {
@@ -254,9 +254,18 @@ impl CheckView<'_> {
         &self.world.env.series
     }
 
-    /// When a node last began to listen, became ready, or was elected.
+    /// When a node last began to listen, became ready, or was elected. The present, while one that
+    /// has restarted does not listen yet.
     #[doc(hidden)]
     pub fn last_start_step_ns(&self) -> Time {
+        if self
+            .world
+            .network
+            .closed_servers()
+            .any(|host| self.boot_number(host) > 1 && self.is_live(host))
+        {
+            return self.now();
+        }
         self.world.network.last_listen_ns.max(self.world.env.series.last_start_step_ns())
     }
 

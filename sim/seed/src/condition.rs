@@ -68,8 +68,7 @@ impl MetricCondition {
 
 /// Rejects a value that is not valid for any metric.
 pub(crate) fn validate_quantity(value: &str) -> Result<(), String> {
-    let units = [MetricUnit::Time, MetricUnit::Bytes, MetricUnit::Count, MetricUnit::Ratio];
-    match units.iter().any(|unit| parse_quantity(value, *unit).is_some()) {
+    match MetricUnit::ALL.iter().any(|unit| parse_quantity(value, *unit).is_some()) {
         true => Ok(()),
         false => Err(format!("`{value}` is neither a number nor a quantity")),
     }
@@ -81,7 +80,7 @@ pub(crate) fn parse_quantity(value: &str, unit: MetricUnit) -> Option<u64> {
         MetricUnit::Time => parse_duration(value).ok().map(host::unit::nanos),
         MetricUnit::Bytes => parse_size(value).ok().map(|s| s.0),
         MetricUnit::Count => value.parse().ok(),
-        MetricUnit::Rate => value.parse::<u64>().ok().and_then(|n| n.checked_mul(1000)),
+        MetricUnit::Rate => parse_thousandths(value.strip_suffix("/s").unwrap_or(value)),
         MetricUnit::Ratio => parse_thousandths(value),
     }
 }

@@ -43,6 +43,8 @@ pub enum Quantity {
     DiskUsed,
     /// The space that one kind of file occupies.
     FileBytes,
+    /// The number of the host's files.
+    FileCount,
     /// The share of a device's capacity that is in use. A stalled job counts as use.
     DiskBusy,
     /// The jobs at a device, including those in service.
@@ -107,7 +109,7 @@ impl Quantity {
             Throughput | Errors => SeriesUnit::PerSecond,
             Leader | Lease | DiskBusy | CpuBusy | LinkBusy => SeriesUnit::Fraction,
             DiskUsed | FileBytes | Heap | RealMemory => SeriesUnit::Bytes,
-            DiskQueue | CpuQueue | OpenFiles | Connections => SeriesUnit::Count,
+            DiskQueue | CpuQueue | FileCount | OpenFiles | Connections => SeriesUnit::Count,
             BytesSent => SeriesUnit::BytesPerSecond,
         }
     }

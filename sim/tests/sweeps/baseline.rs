@@ -42,8 +42,11 @@ fn sweep_that_cannot_be_compared_does_not_pass() {
     let dir = project("missing");
     dir.run_wavetank(SWEEP).assert_exit_and_phrases(64, &["does not exist", "--remember"]);
     let few = SWEEP.replace("0..25", "0..3");
-    dir.run_wavetank(&format!("{few} --remember")).assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(&format!("{SWEEP} --remember")).assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(&format!("{few} --remember")).assert_exit_and_phrases(6, &["not remembered"]);
     dir.run_wavetank(&few).assert_exit_and_phrases(6, &["not compared", "needs 25 seeds"]);
+    dir.run_wavetank(&format!("{few} --set clients=2"))
+        .assert_exit_and_phrases(6, &["another duration, workload or faults"]);
     dir.write_file("other.toml", SCENARIO);
     dir.run_wavetank(&few.replace("test.toml", "other.toml"))
         .assert_exit_and_phrases(6, &["no baseline of `other`"]);

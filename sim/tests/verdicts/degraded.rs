@@ -77,6 +77,7 @@ fn every_kind_of_error_fails_with_every_kind_of_client() {
     let dir = project("kinds");
     for (mode, workload, phrase) in [
         ("rare_error", BUILT_IN, "replies `HTTP 500`"),
+        ("read_errors", BUILT_IN, "replies `HTTP 500`"),
         ("garbles", BUILT_IN, "sends a malformed reply"),
         ("closes", BUILT_IN, "closes the connection without a reply"),
         ("ignores", BUILT_IN, "does not reply within"),
@@ -100,6 +101,7 @@ fn requests_that_keep_failing_after_a_fault_fail() {
     for (mode, workload) in [
         ("restarted_errors", BUILT_IN),
         ("restarted_busy", BUILT_IN),
+        ("restarted_busier", BUILT_IN),
         ("restarted_errors", COMMAND),
     ] {
         let phrases = ["keep failing after all faults were healed", "against 0 of"];
@@ -109,7 +111,7 @@ fn requests_that_keep_failing_after_a_fault_fail() {
     dir.sweep_mode("restarted_errors", BUILT_IN, &final_fault, "")
         .assert_exit_and_phrases(2, &["after the final fault"]);
     dir.sweep_mode("restarted_breaker", BUILT_IN, &crash, "")
-        .assert_exit_and_phrases(0, &["keep failing for a while"]);
+        .assert_exit_and_phrases(0, &["keep failing for some time"]);
 }
 
 #[test]
@@ -129,7 +131,12 @@ fn odd_but_correct_services_pass_a_storm_without_a_warning() {
             format!("storm --speaks http --port 8080 --duration 2s --jobs 1 -- ./service {mode}");
         assert_quiet_pass(&dir.run_wavetank(&storm));
     }
-    for (mode, workload) in [("warms_up", BUILT_IN), ("rate_limit", COMMAND), ("busy", PRINTING)] {
+    for (mode, workload) in [
+        ("warms_up", BUILT_IN),
+        ("idle_timeout", BUILT_IN),
+        ("rate_limit", COMMAND),
+        ("busy", PRINTING),
+    ] {
         assert_quiet_pass(&dir.sweep_mode(mode, workload, HEALTHY, ""));
     }
 }
@@ -143,10 +150,16 @@ fn each_warning_has_a_curve_and_a_bound_that_fails_its_run() {
     for (mode, phrases) in [
         ("journal", ["disk space keeps growing", "mostly in `data/journal`"]),
         ("leaks_files", ["open files keeps growing", "may still be filling up"]),
+        ("leaves_files", ["number of files keeps growing", "not certain"]),
         ("slows_down", ["write latency rises under a steady load", "may level off"]),
     ] {
         assert_warns(&dir, &dir.sweep_mode(mode, &large, HEALTHY, soak), "18", &phrases);
     }
+    let early_crash = format!("{}{HEALTHY}", CRASH.replace("1s", "1ms"));
+    let slow = dir.sweep_mode("restarted_slow", BUILT_IN, &early_crash, soak);
+    assert_warns(&dir, &slow, "18", &["does not come back after a fault"]);
+    let paced = format!("{HEALTHY}bounds = ['throughput >= 100/s']");
+    assert_quiet_pass(&dir.sweep_mode("plain", BUILT_IN, &paced, soak));
     // These need no check.
     let crash = format!("{CRASH}[check]\nalways = []\nservice_recovers = true\n");
     for (mode, phrase) in [
@@ -169,6 +182,7 @@ fn job_that_fails_late_and_slow_crash_loop_fail() {
     worker("sleep 50; exit 3", "no").assert_exit_and_phrases(3, &["n2"]);
     worker("sleep 50; exit 3", "always").assert_exit_and_phrases(2, &["crash loop"]);
     assert_quiet_pass(&worker("sleep 50", "no"));
+    worker("sleep 70; exit 3", "no").assert_exit_and_phrases(0, &["not checked: how n2 ends"]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::{OperationClass, SOAK_PHASE, format_seconds};
+use seed::internal::{ControlResult, ControlRun, OperationClass, SOAK_PHASE, format_seconds};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -29,6 +29,7 @@ use crate::common::statistics::quantile_metrics;
 use crate::optional::{in_sync_set, leadership};
 use calm::{Operations, Timeline};
 use lingering::OutageTracker;
+use slowdown::NormalLatencies;
 use warning::Warning;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
@@ -51,6 +52,8 @@ struct Degradation {
     upsets_ns: Vec<Time>,
     isr_shrinks: in_sync_set::Shrinks,
     soak_began_ns: Option<Time>,
+    /// From a replay of a seed that soaks.
+    without_faults: Option<NormalLatencies>,
     is_after_final_fault: bool,
     /// Computed once the load has ended.
     findings: OnceCell<(Vec<Measure>, Vec<Warning>)>,
@@ -117,7 +120,10 @@ impl Degradation {
         let timeline =
             Timeline::new(load.clone(), view.fault_periods(), &self.upsets_ns, &self.operations);
         let calm = timeline.calm_stretches();
-        let mut metrics = self.calm_metrics(&calm);
+        // A soak has another load, so nothing before it compares with it.
+        let soak = self.soak_began_ns.unwrap_or(load.end);
+        let before_soak: Vec<_> = calm.iter().map(|it| it.start..it.end.min(soak)).collect();
+        let mut metrics = self.calm_metrics(&before_soak);
         let mut warnings = Vec::new();
         for lapses in [
             Lapses {
@@ -144,12 +150,11 @@ impl Degradation {
         if self.operations.is_empty() {
             return (metrics, warnings);
         }
-        // A soak has another load, so nothing before it compares with it.
-        let soak = self.soak_began_ns.unwrap_or(load.end);
-        let parts =
-            calm.iter().flat_map(|it| [it.start..it.end.min(soak), it.start.max(soak)..it.end]);
+        let parts = before_soak.into_iter().chain(calm.iter().map(|it| it.start.max(soak)..it.end));
         let steady = parts.filter(|it| !it.is_empty()).max_by_key(|it| it.end - it.start);
-        let mut slowdowns = Vec::from_iter(slowdown::after_faults(&timeline, soak));
+        let normal = self.without_faults.or_else(|| NormalLatencies::before_faults(&timeline));
+        let mut slowdowns =
+            Vec::from_iter(normal.and_then(|it| slowdown::after_faults(&timeline, it, soak)));
         if let Some(steady) = steady {
             slowdowns.extend(slowdown::drift(&self.operations, &steady));
             warnings.extend(growth::find(view, &self.operations, &steady));
@@ -213,6 +218,23 @@ impl Check for Degradation {
             self.isr_shrinks.observe(observed);
         }
         Ok(())
+    }
+
+    /// The first fault often comes too early for a sample of the normal latency.
+    fn needed_control_run(&self, view: &CheckView<'_>) -> Option<ControlRun> {
+        let has_faults = view.fault_periods().first()?.start < self.soak_began_ns?;
+        (has_faults && self.without_faults.is_none()).then_some(ControlRun::WithoutFaults)
+    }
+
+    fn control_result(&self, view: &CheckView<'_>) -> Option<ControlResult> {
+        let times = view.phase_times();
+        // The same part of the load as that which it is compared with.
+        Some(Box::new(NormalLatencies::of(&self.operations, &(times.healed?..times.load_ended?))))
+    }
+
+    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
+        self.without_faults = result.downcast().ok().map(|latencies| *latencies);
+        self.findings.take();
     }
 
     fn measures(&self, view: &CheckView<'_>) -> Vec<Measure> {

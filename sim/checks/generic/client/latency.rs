@@ -22,7 +22,7 @@ use events::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, ServiceEvent};
+use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, SOAK_PHASE, ServiceEvent};
 use seed::registry::CheckDefinition;
 
 use super::outage::WriteOutageTracker;
@@ -91,6 +91,8 @@ struct LatencyMetrics {
     /// What the connections of a program show of that operation.
     next_attempt: Option<ObservedAttempt>,
     command_runs: CommandRuns,
+    /// A soak has other values and another pace, which would make its seed exceed any bound.
+    is_soaking: bool,
 }
 
 /// Returns the mean of `samples`, or `None` if it is empty.
@@ -252,6 +254,9 @@ impl Check for LatencyMetrics {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
+        if self.is_soaking {
+            return Ok(());
+        }
         let event = observed.get();
         let is_redundant =
             event.is_some_and(|it| self.command_runs.is_redundant(observed.host, it));
@@ -280,6 +285,10 @@ impl Check for LatencyMetrics {
                 }
             }
             None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
+            None if starts_phase(observed, SOAK_PHASE) => {
+                self.is_soaking = true;
+                self.load_ended_at = Some(observed.at);
+            }
             None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
             None => {
                 if let (Some(KernelEvent::Crashed { .. } | KernelEvent::PowerLost { .. }), None) =

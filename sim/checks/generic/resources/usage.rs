@@ -11,8 +11,8 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
-    "measures what one node holds at most: disk_used_max, open_files_max, connections_max; and \
-     power losses: tails_lost (those that discarded bytes), lost_bytes (total discarded)",
+    "measures what one node holds at most: disk_used_max, files_max, open_files_max, \
+     connections_max; and power losses: tails_lost (those that discarded bytes), lost_bytes (total discarded)",
     make_without_argument::<UsageMetrics>,
 );
 
@@ -39,6 +39,7 @@ impl Check for UsageMetrics {
         let disk_used = peak(Quantity::DiskUsed);
         let metrics = [
             disk_used.map(|bytes| metric::bytes("disk_used_max", bytes)),
+            peak(Quantity::FileCount).map(|count| metric::count("files_max", count)),
             peak(Quantity::OpenFiles).map(|count| metric::count("open_files_max", count)),
             peak(Quantity::Connections).map(|count| metric::count("connections_max", count)),
             disk_used.map(|_| metric::count("tails_lost", self.lossy_power_losses)),

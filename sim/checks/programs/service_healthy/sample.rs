@@ -81,13 +81,15 @@ impl Sample {
     }
 }
 
-/// Whether a success in `stream` shows that `operation` could have succeeded. A command that fails does
-/// not say what it was trying, so any success of its client counts.
+/// Whether a success in `stream` shows that `operation` could have succeeded. A replica serves reads but no
+/// writes, whereas a host that serves writes has no excuse for a failed command, or for an error in a read.
 pub(super) fn proves((host, class): Stream, operation: &FinishedOperation) -> bool {
-    let is_failed_run =
-        operation.class == OperationClass::Other && operation.ending != Ending::Answered;
+    let is_covered_by_writes = match operation.class {
+        OperationClass::Other => operation.ending != Ending::Answered,
+        _ => operation.ending == Ending::Error,
+    };
     host == operation.host
-        && (class == operation.class || is_failed_run && class == OperationClass::Write)
+        && (class == operation.class || is_covered_by_writes && class == OperationClass::Write)
 }
 
 #[cfg(test)]

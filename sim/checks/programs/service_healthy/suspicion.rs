@@ -21,6 +21,9 @@ pub(super) struct QuietPeriod {
     /// The first operation with the worst ending, among those that a success in their stream precedes.
     /// What fails before any success may have met a stale connection, or a server that is starting.
     pub suspect: Option<FinishedOperation>,
+    answered_count: u64,
+    /// The operations that could have been the suspect.
+    failed_count: u64,
 }
 
 impl QuietPeriod {
@@ -34,11 +37,22 @@ impl QuietPeriod {
         }
         let is_working = self.working_streams.iter().any(|stream| proves(*stream, operation));
         if operation.ending == Ending::Answered {
+            self.answered_count += 1;
             self.working_streams.extend((!is_working).then_some((operation.host, operation.class)));
-        } else if is_working && self.suspect.as_ref().is_none_or(|it| it.ending < operation.ending)
-        {
-            self.suspect = Some(operation.clone());
+        } else if is_working {
+            self.failed_count += 1;
+            if self.suspect.as_ref().is_none_or(|it| it.ending < operation.ending) {
+                self.suspect = Some(operation.clone());
+            }
         }
+    }
+
+    /// The suspect, unless it was only declined, at odds under twice those of `earlier`. A service with a
+    /// rate limit would otherwise have every seed replayed.
+    pub fn suspect_against(&self, earlier: &QuietPeriod) -> Option<&FinishedOperation> {
+        let has_grown = self.failed_count * earlier.answered_count
+            >= 2 * earlier.failed_count * self.answered_count;
+        self.suspect.as_ref().filter(|suspect| suspect.ending > Ending::Declined || has_grown)
     }
 }
 
@@ -53,13 +67,13 @@ pub(super) struct ErrorsAfterStart {
 }
 
 impl ErrorsAfterStart {
-    pub fn record(&mut self, operation: &FinishedOperation, is_before_faults: bool) {
+    pub fn record(&mut self, operation: &FinishedOperation, is_undisturbed: bool) {
         match (operation.ending, &self.first) {
             (Ending::Answered, Some(error)) => {
                 self.is_followed_by_success |= proves((operation.host, operation.class), error);
             }
             (_, Some(_)) => {}
-            _ if !is_before_faults => {}
+            _ if !is_undisturbed => {}
             (Ending::Answered, None) => {
                 let (since, count) = self.streak.get_or_insert((operation.ended_ns, 0));
                 *count += 1;
@@ -67,7 +81,7 @@ impl ErrorsAfterStart {
                     && operation.ended_ns - *since >= STARTED_NS_MIN;
             }
             (Ending::Error, None) if self.has_started => self.first = Some(operation.clone()),
-            (Ending::Error | Ending::TimedOut, None) => self.streak = None,
+            (Ending::Error | Ending::Closed | Ending::TimedOut, None) => self.streak = None,
             (Ending::Declined, None) => {}
         }
     }

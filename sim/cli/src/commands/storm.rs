@@ -249,11 +249,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.overrides = overrides.clone();
     let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
-    let given_seeds =
-        given_seeds.or(baseline.as_ref().map(|_| 0..run_count_min(args.search.is_given())));
     config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
     config.site_memory = site_memory;
-    config.seeds = given_seeds.or(Some(DEFAULT_RUNS));
+    let runs_for_baseline = baseline.as_ref().map(|_| 0..run_count_min(config.run_spec.search));
+    config.seeds = given_seeds.or(runs_for_baseline).or(Some(DEFAULT_RUNS));
     if let Some(settings) = failing_settings {
         print_stderr(
             "note: the server failed in a probe without faults, so only that run follows, and it cannot \

@@ -22,7 +22,7 @@ const NOTABLE_COUNT: f64 = 24.0;
 const ALL_FILES_INTEREST: u32 = 21;
 
 /// Each quantity's title, and how much it matters if nothing stands out.
-const QUANTITIES: [(Quantity, &str, u32); 20] = [
+const QUANTITIES: [(Quantity, &str, u32); 21] = [
     (Quantity::WriteLatency, "write latency", 60),
     (Quantity::Errors, "errors", 50),
     (Quantity::Throughput, "throughput", 45),
@@ -40,13 +40,14 @@ const QUANTITIES: [(Quantity, &str, u32); 20] = [
     (Quantity::LinkBusy, "links busy", 14),
     (Quantity::LinkQueue, "link queue", 13),
     (Quantity::Connections, "connections", 12),
+    (Quantity::FileCount, "file count", 10),
     (Quantity::OpenFiles, "open files", 11),
     (Quantity::Heap, "heap", 10),
     (Quantity::RealMemory, "memory (sampled)", 9),
 ];
 
 /// The quantity that shows a metric whose name starts with one of the prefixes. The first match counts.
-const METRIC_PREFIXES: [(&[&str], Quantity); 12] = [
+const METRIC_PREFIXES: [(&[&str], Quantity); 13] = [
     (&["lease"], Quantity::Lease),
     (&["election", "reelections", "needless_elections", "leader", "no_leader"], Quantity::Leader),
     (&["wal_", "table_", "disk_", "written", "write_amplification"], Quantity::FileBytes),
@@ -59,6 +60,7 @@ const METRIC_PREFIXES: [(&[&str], Quantity); 12] = [
     (&["write_", "record_", "no_ack"], Quantity::WriteLatency),
     (&["read_"], Quantity::ReadLatency),
     (&["open_files"], Quantity::OpenFiles),
+    (&["files_max"], Quantity::FileCount),
     (&["connections"], Quantity::Connections),
     (&["device_syncs", "checkpoint"], Quantity::DiskBusy),
     (&["frame"], Quantity::BytesSent),

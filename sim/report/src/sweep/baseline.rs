@@ -12,7 +12,9 @@ use kernel::history::Trace;
 use kernel::internal::{Share, run_seed_with_breakdown};
 use kernel::session::Session;
 use kernel::sweep::SweepResult;
-use kernel::sweep::baseline::{Baseline, BaselineFile, Regression, TracedOperations, TracedWait};
+use kernel::sweep::baseline::{
+    Baseline, BaselineComparison, BaselineFile, Regression, TracedOperations, TracedWait,
+};
 
 use super::summary::SweepSummary;
 use crate::run::curves::format_millis;
@@ -57,7 +59,8 @@ impl BaselineReporter {
     pub fn apply(&self, session: &Session, result: &mut SweepResult) -> Result<(), Error> {
         let mut current = Baseline::of(result);
         let Some(earlier) = &self.earlier else {
-            if current.is_empty() {
+            if let Some(why) = current.shortcoming() {
+                result.baseline = Some(BaselineComparison::not_made(why));
                 return Ok(());
             }
             current.waits = trace(session, result, &current.traced_seeds)?
@@ -70,7 +73,13 @@ impl BaselineReporter {
                 BaselineFile::default()
             };
             file.insert(current);
-            return write_atomically(&self.path, &file.to_text());
+            write_atomically(&self.path, &file.to_text())?;
+            session.emit_diagnostic(&format!(
+                "{}: remembered in {}\n",
+                result.scenario.name,
+                self.path.display()
+            ));
+            return Ok(());
         };
         let mut comparison = earlier.compare(&current);
         if let Some(before) = earlier.counterpart(&current)
@@ -149,7 +158,7 @@ fn grown_share(
 }
 
 impl SweepSummary<'_> {
-    fn render_regression(&self, regression: &Regression, colour: ColourMode) -> String {
+    fn render_regression(&self, regression: &Regression, label: &str) -> String {
         let Regression {
             metric, ratio, interval, seed, value, baseline_value, grown_share, ..
         } = regression;
@@ -158,7 +167,7 @@ impl SweepSummary<'_> {
             [*ratio, interval[0], interval[1]].map(|it| format_significant(it, 3));
         format!(
             "  {}  {metric} is {ratio} times its baseline (95%: {low} to {high}); {} against {} in seed {seed}\n{}         {} --why\n",
-            colour.bad("WORSE"),
+            label,
             format_quantity(*value, unit),
             format_quantity(*baseline_value, unit),
             grown_share.as_ref().map_or(String::new(), |text| format!("         grew {text}\n")),
@@ -170,13 +179,25 @@ impl SweepSummary<'_> {
     pub(super) fn render_baseline(&self, colour: ColourMode) -> String {
         let Some(comparison) = &self.baseline else { return String::new() };
         if let Some(why) = &comparison.not_compared {
-            return format!(
-                "  {}\n",
-                colour.bad(&format!("not compared with the baseline: {why}"))
+            return format!("  {}\n", colour.bad(why));
+        }
+        let worse = comparison
+            .regressions
+            .iter()
+            .map(|it| self.render_regression(it, &colour.bad("WORSE")));
+        let suspected =
+            comparison.suspected.iter().map(|it| self.render_regression(it, &colour.warn("MAYBE")));
+        let mut regressions: String = worse.chain(suspected).collect();
+        if !comparison.suspected.is_empty() {
+            regressions +=
+                "  warning: MAYBE could be chance; more seeds on both sides would tell\n";
+        }
+        if !comparison.missing.is_empty() {
+            regressions += &format!(
+                "  warning: most seeds no longer have {}\n",
+                comparison.missing.join(", ")
             );
         }
-        let regressions: String =
-            comparison.regressions.iter().map(|it| self.render_regression(it, colour)).collect();
         format!(
             "{regressions}  baseline: {} of {} clearly worse, over {}. It sees waits, I/O and messages, and\n  \
              computation only where a profile charges it\n",

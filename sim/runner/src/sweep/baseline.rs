@@ -1,6 +1,6 @@
 //! The baseline: the metrics of each seed of an earlier sweep, with which a later one is compared. Its
 //! file has one JSON object per line and scenario, in format 1:
-//! `{format, scenario, metrics: {NAME: [[seed, value], ...]}, traced_seeds, waits}`.
+//! `{format, scenario, test, metrics: {NAME: [[seed, value], ...]}, traced_seeds, waits}`.
 
 mod comparison;
 mod statistics;
@@ -8,11 +8,13 @@ mod statistics;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use seed::internal::OperationClass;
+use seed::internal::{OperationClass, explicit_settings};
+use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::SweepResult;
 use crate::error::Error;
+use crate::hash::short_hash;
 use crate::json::to_json_line;
 pub use comparison::{BaselineComparison, Regression};
 
@@ -66,6 +68,8 @@ pub struct TracedWait {
 pub struct Baseline {
     format: u64,
     scenario: String,
+    /// A hash of the load and the faults. With others, the same system has other metrics.
+    test: String,
     /// The seeds and their values, for each metric that is compared.
     metrics: BTreeMap<String, Vec<(u64, f64)>>,
     /// The seeds that `waits` is from.
@@ -79,6 +83,19 @@ pub struct Baseline {
 fn without_hash(name: &str) -> &str {
     let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
+}
+
+fn hash_of_test(scenario: &Scenario) -> String {
+    let is_test = |key: &str| {
+        let table = key.split('.').next().unwrap_or(key);
+        // Paths depend on the machine.
+        ["duration", "recovery", "workload", "fault", "swarm"].contains(&table)
+            && ![".project", ".run", ".files"].iter().any(|name| key.ends_with(name))
+    };
+    let settings = explicit_settings(scenario).filter(|it| is_test(&it.key));
+    short_hash(
+        settings.map(|it| format!("{}={}\n", it.key, it.value)).collect::<String>().as_bytes(),
+    )
 }
 
 impl Baseline {
@@ -101,6 +118,7 @@ impl Baseline {
         Baseline {
             format: FORMAT,
             scenario: without_hash(&result.scenario.name).to_string(),
+            test: hash_of_test(&result.scenario),
             traced_seeds: seeds
                 .filter(|(_, acks)| *acks > 0.0)
                 .map(|(seed, _)| *seed)
@@ -111,9 +129,11 @@ impl Baseline {
         }
     }
 
-    /// Whether no seed has any metric.
-    pub fn is_empty(&self) -> bool {
-        self.metrics.is_empty()
+    /// Says why no later sweep could be compared with it, if so.
+    pub fn shortcoming(&self) -> Option<String> {
+        let seeds = self.metrics.values().map(Vec::len).max().unwrap_or(0);
+        let least = comparison::SEEDS_MIN;
+        (seeds < least).then(|| format!("not remembered: a baseline needs {least} seeds that did not fail and were not aimed, and this sweep has {seeds}"))
     }
 }
 
@@ -153,9 +173,14 @@ impl BaselineFile {
     /// Finds the metrics in which `current` is clearly worse.
     pub fn compare(&self, current: &Baseline) -> BaselineComparison {
         match self.counterpart(current) {
+            Some(before) if before.test != current.test => BaselineComparison::not_made(format!(
+                "not compared: the baseline of `{}` has another duration, workload or faults; give each test its \
+                 own file, and remember it again when it changes",
+                current.scenario
+            )),
             Some(before) => comparison::compare(before, current, self.by_scenario.len()),
             None => BaselineComparison::not_made(format!(
-                "the file has no baseline of `{}`",
+                "not compared: the file has no baseline of `{}`",
                 current.scenario
             )),
         }
@@ -187,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    const LINE: &str = r#"{"format":1,"scenario":"s","metrics":{"acks":[[0,9.0],[1,8.0]],"write_p50":[[0,1.5]]},"traced_seeds":[0],"waits":[{"operations":"typical_writes","key":"fsync","ms":1.0}]}"#;
+    const LINE: &str = r#"{"format":1,"scenario":"s","test":"t","metrics":{"acks":[[0,9.0],[1,8.0]],"write_p50":[[0,1.5]]},"traced_seeds":[0],"waits":[{"operations":"typical_writes","key":"fsync","ms":1.0}]}"#;
 
     proptest! {
         #[test]

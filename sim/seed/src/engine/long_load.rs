@@ -19,6 +19,7 @@ const RENEWED_NS_MAX: Time = 60_000_000_000;
 /// When a long load ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LoadLimit {
+    began: Time,
     earliest: Time,
     latest: Time,
     /// The value of `History::finished_op_count` that ends it between those times.
@@ -29,14 +30,22 @@ impl Engine {
     fn limit(&self, earliest: Time, latest: Time, operations: u64) -> LoadLimit {
         let op_count = self.run_handle.history().finished_op_count + operations;
         self.advance_phase_at(earliest);
-        LoadLimit { earliest, latest, op_count }
+        LoadLimit { began: self.run_handle.world().now(), earliest, latest, op_count }
     }
 
     /// Whether the load is over. If not, the engine looks again soon.
     pub(super) fn has_reached(&self, limit: LoadLimit, now: Time) -> bool {
         let has_enough = self.run_handle.history().finished_op_count >= limit.op_count;
+        // The other clients would use up the operations before a request that is never answered times out.
+        let is_waiting = matches!(self.phase, RunPhase::RenewedLoad(_))
+            && self
+                .run_handle
+                .world()
+                .env
+                .series
+                .has_open_request(&(limit.began..now.saturating_sub(POLL_NS)));
         let is_over = now >= limit.latest
-            || (has_enough && now >= limit.earliest)
+            || (has_enough && now >= limit.earliest && !is_waiting)
             || self.run_handle.world().run_status.unfinished_clients() == 0;
         if !is_over {
             self.advance_phase_at(now + POLL_NS);

@@ -4,8 +4,10 @@
 //! without a restart policy. A supervisor restarts a program whatever the state of its dependencies.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use filesystem::SyncScope;
+use host::NoteKind;
 use host::backend::Ticket;
 use host::internal::services::StartCondition;
 use host::program::ReadinessEvent;
@@ -23,9 +25,9 @@ const RECOVERED_UPTIME_NS: Time = 2_000_000_000;
 /// services cost CPU time, so the run does not watch them for all of `settle`.
 const SETTLE_PER_FINAL_UPTIME: Time = 3;
 
-/// Under `service_healthy`, a program that listens on no port must have been up for this long, unless it
-/// has completed. It is a job or a worker, whose failure no client would notice.
-const JOB_UPTIME_NS: Time = 60_000_000_000;
+/// Under `service_healthy`, the run watches a program whose failure no client would notice until it has been
+/// up for this long, or for `settle` if that is longer.
+const WATCHED_UPTIME_NS_MIN: Time = 60_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Startup {
@@ -175,16 +177,19 @@ impl Engine {
         let world = self.run_handle.world();
         let World { env, supervisor, .. } = &*world;
         let uptime_min_ns = self.config.settle_phase_ns / SETTLE_PER_FINAL_UPTIME;
-        let is_young_job = |host: usize| {
-            self.config.watches_jobs
-                && supervisor.uptime_ns(env, host).is_some_and(|uptime| uptime < JOB_UPTIME_NS)
-                && !world.network.has_listener(host)
+        let watched_ns = WATCHED_UPTIME_NS_MIN.max(self.config.settle_phase_ns);
+        let uptime_if_watched = |host: usize| {
+            let is_watched = !world.network.has_listener(host) || supervisor.restarts(host);
+            supervisor.uptime_ns(env, host).filter(|_| self.config.watches_jobs && is_watched)
         };
+        let is_job =
+            |host: &usize| uptime_if_watched(*host).is_some() && !supervisor.restarts(*host);
+        let unfinished_job = env.hosts.node_indices().find(is_job);
         let is_any_unproven = world.run_status.soak_ends_at.is_some_and(|end| now < end)
-            || env
-                .hosts
-                .node_indices()
-                .any(|host| supervisor.is_unproven(env, host, uptime_min_ns) || is_young_job(host));
+            || env.hosts.node_indices().any(|host| {
+                supervisor.is_unproven(env, host, uptime_min_ns)
+                    || uptime_if_watched(host).is_some_and(|it| it < watched_ns)
+            });
         let is_any_looping = env.hosts.node_indices().any(|host| {
             supervisor.repeated_failure(host).is_some_and(|(last, _)| last.ended_at >= deadline)
         });
@@ -196,6 +201,15 @@ impl Engine {
             && !self.config.is_control_run
         {
             return self.advance_phase_at(now + LIVENESS_POLL_NS);
+        }
+        if let Some(host) = unfinished_job {
+            let env = &mut self.run_handle.world().env;
+            let name = env.hosts[host].name().to_string();
+            let text = format!(
+                "how {name} ends: it is still running after {}; `settle` lengthens that",
+                show_duration(Duration::from_nanos(watched_ns))
+            );
+            env.add_note(&name, NoteKind::Unchecked, &text, None);
         }
         self.complete_run();
     }

@@ -42,6 +42,13 @@ impl History {
             {
                 check.apply_control_result(control, result);
                 conclusion = check.conclude(&view);
+                // The metrics were closed before the control run, which may have changed some.
+                for metric in check.measures(&view) {
+                    self.metrics
+                        .iter_mut()
+                        .filter(|it| it.name == metric.name)
+                        .for_each(|it| it.value = metric.value);
+                }
             }
             match conclusion {
                 Conclusion::Holds => {}

@@ -7,6 +7,7 @@ use crate::condition::parse_quantity;
 use crate::evidence::{CheckEvidence, ViolationKind};
 use crate::history::History;
 use crate::outcome::Violation;
+use crate::registry::Registry;
 use crate::scenario::bounds::{BOUNDS_KEY, Bound};
 use crate::scenario::{Compare, Symptom};
 use crate::spelling::did_you_mean;
@@ -17,6 +18,7 @@ const CHECK_NAME: &str = "bounds";
 /// What the bounds are compared with.
 pub(super) struct Measured<'a> {
     pub metrics: &'a [Measure],
+    pub registry: &'a Registry,
     pub at_ns: Time,
     /// False if a shrunk plan has left out operations, or has shortened the load.
     pub has_full_workload: bool,
@@ -33,7 +35,11 @@ pub(super) fn check_bounds(
     let mut compared = 0;
     for Bound { text, metric: name, compare, value } in bounds {
         let Some(metric) = measured.metrics.iter().find(|metric| metric.name == name) else {
-            let hint = did_you_mean(name, measured.metrics.iter().map(|metric| metric.name));
+            let hint = if measured.registry.measures.iter().any(|(known, _)| known == name) {
+                format!("; `explain {name}` says when a run has it")
+            } else {
+                did_you_mean(name, measured.metrics.iter().map(|metric| metric.name))
+            };
             evidence.vacuity_reasons.push(format!(
  "the bound `{text}` cannot be checked, because this run has no metric `{name}`{hint}"
  ));

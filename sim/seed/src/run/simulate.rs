@@ -121,7 +121,7 @@ fn run_once(
     simulate(runner, options, configure, move |scenario, options, run| {
         let cancellation = Cancellation::following(run.world.env.cancel_flag.clone());
         let runner = Runner { scenario, registry, cancellation };
-        verdict::build_outcome(scenario, options, run, |control| {
+        verdict::build_outcome(scenario, registry, options, run, |control| {
             run_control(&runner, options, control)
         })
     })
@@ -162,7 +162,10 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
                 config.probes_service = false;
                 config.read_back_check_name.get_or_insert_default();
             }
-            ControlRun::WithoutFaults => config.final_fault = FinalFault::None,
+            ControlRun::WithoutFaults => {
+                config.final_fault = FinalFault::None;
+                config.soak_ns = 0;
+            }
             ControlRun::WithoutNewClients => config.probes_service = false,
             ControlRun::WithFirstStart(start) => config.first_start = Some(start),
             ControlRun::WithRenewedLoad(load) => {

@@ -17,6 +17,7 @@ use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
 use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Selector};
+use crate::registry::Registry;
 use crate::scenario::{Scenario, Symptom};
 use crate::spelling::did_you_mean;
 use crate::world::{MadsimApi, World};
@@ -36,6 +37,7 @@ pub(super) struct FinishedRun {
 /// Collects the checks' conclusions and evidence, and builds the outcome.
 pub(super) fn build_outcome(
     scenario: &Scenario,
+    registry: &Registry,
     options: &Options,
     FinishedRun { plan, faults, mut world, mut history, report, canary }: FinishedRun,
     run_control: impl FnMut(ControlRun) -> ControlResults,
@@ -57,6 +59,7 @@ pub(super) fn build_outcome(
     if report.completed_all_phases {
         let measured = Measured {
             metrics: &metrics,
+            registry,
             at_ns: load_began_at + load_ns,
             has_full_workload: plan.runs_full_workload(),
         };

@@ -48,7 +48,7 @@ host::settings! {
         /// read-back, a newly started client must get a write acknowledged.
         service_recovers: bool = "off";
         /// Adds the check `service_healthy`: requests must not fail without faults, nor more often after
- /// them than without. The run also watches jobs and workers for 60 s at its end, and some seeds
+ /// them than without. The run also watches jobs and services with a restart policy for 60 s at its end, and some seeds
  /// soak.
  service_healthy: bool = "off";
  /// The share of operations that may end with a server error under `service_healthy`.

@@ -50,6 +50,13 @@ impl ClientTracks {
         self.in_flight.insert(operation, (OperationClass::of(kind), now));
     }
 
+    /// Whether a read or a write that was invoked in `period` has not returned.
+    pub fn has_open_request(&self, period: &std::ops::Range<Time>) -> bool {
+        self.in_flight
+            .values()
+            .any(|(class, at)| *class != OperationClass::Other && period.contains(at))
+    }
+
     pub fn forget(&mut self, operation: (usize, u64)) {
         self.in_flight.remove(&operation);
     }

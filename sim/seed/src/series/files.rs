@@ -83,6 +83,7 @@ pub(crate) struct DiskUsage {
     pub(super) kinds: Vec<FileKind>,
     directories: Vec<Directory>,
     pub(super) total: Gauge,
+    pub(super) file_count: Gauge,
     /// The files that have lost their last name and still count as their old kind, and since when.
     just_deleted: Vec<(InodeNumber, Time)>,
     /// The time of the latest update.
@@ -132,6 +133,7 @@ impl DiskUsage {
 
     fn publish(&mut self, now: Time, files: &FileSystem) {
         self.total.set(now, files.used_bytes());
+        self.file_count.set(now, self.files.len() as u64);
         for kind in &mut self.kinds {
             kind.gauge.set(now, kind.bytes);
         }

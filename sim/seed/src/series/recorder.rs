@@ -254,11 +254,16 @@ impl SeriesRecorder {
         let tracks = &self.hosts[node];
         let gauge = match quantity {
             Quantity::DiskUsed => &tracks.disk.total,
+            Quantity::FileCount => &tracks.disk.file_count,
             Quantity::OpenFiles => &tracks.open_files,
             Quantity::Connections => &tracks.connections,
             other => unreachable!("no metric is the peak of {other:?}"),
         };
         gauge.peak()
+    }
+
+    pub(crate) fn has_open_request(&self, invoked_in: &Range<Time>) -> bool {
+        self.clients.has_open_request(invoked_in)
     }
 
     pub(crate) fn disk_usage(&self, node: usize) -> &DiskUsage {
@@ -281,7 +286,7 @@ impl SeriesRecorder {
         self.last_start_step_ns
     }
 
-    /// A node's `DiskUsed`, `FileBytes`, `OpenFiles` and `Connections`, in the buckets that are
+    /// A node's `DiskUsed`, `FileBytes`, `FileCount`, `OpenFiles` and `Connections`, in the buckets that are
     /// entirely within `period`. `now` is the current time.
     pub fn holdings(&self, node: usize, period: &Range<Time>, now: Time) -> Vec<Series> {
         let tracks = &self.hosts[node];
@@ -292,6 +297,7 @@ impl SeriesRecorder {
             tracks.disk.kinds.iter().map(|it| (Quantity::FileBytes, &*it.pattern, &it.gauge));
         let gauges = [
             (Quantity::DiskUsed, "", &tracks.disk.total),
+            (Quantity::FileCount, "", &tracks.disk.file_count),
             (Quantity::OpenFiles, "", &tracks.open_files),
             (Quantity::Connections, "", &tracks.connections),
         ];
@@ -324,6 +330,7 @@ impl SeriesRecorder {
                 (Quantity::Leader, tracks.leader.means(end), 1.0),
                 (Quantity::Lease, tracks.lease.means(end), 1.0),
                 (Quantity::DiskUsed, tracks.disk.total.peaks(end), 1.0),
+                (Quantity::FileCount, tracks.disk.file_count.peaks(end), 1.0),
                 (Quantity::LinkBusy, tracks.link_busy.means(end), 1.0),
                 (Quantity::LinkQueue, tracks.link_queue.peaks(end), 1e-6),
                 (Quantity::BytesSent, tracks.bytes_sent.means(end), 1e9),

@@ -75,6 +75,11 @@ impl Supervisor {
         self.services.get(host).map(|service| &service.spec)
     }
 
+    /// Whether the host has a restart policy.
+    pub fn restarts(&self, host: usize) -> bool {
+        self.spec(host).is_some_and(|spec| spec.restart.restarts())
+    }
+
     pub fn is_fault_free(&self, host: usize) -> bool {
         self.spec(host).is_some_and(|spec| spec.is_fault_free)
     }

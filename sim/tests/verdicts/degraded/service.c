@@ -37,6 +37,11 @@ static void store(const char *key, const char *value, int len) {
         if (write(journal, value, len) != len) abort();
         if (is("compacted_journal") && lseek(journal, 0, SEEK_END) > 40 << 20 && ftruncate(journal, 0)) abort();
     }
+    if (is("leaves_files")) {
+        char name[32];
+        sprintf(name, "done.%d", request_count);
+        close(creat(name, 0644));
+    }
     int file = open(".new", O_WRONLY | O_CREAT | O_TRUNC, 0644);
     if (write(file, value, len) != len || fsync(file)) abort();
     if (!is("leaks_files") && !(is("caches_files") && request_count < 100)) close(file);
@@ -48,6 +53,8 @@ static int bad_status(void) {
     double uptime = now() - started_at;
     int is_chosen = rand() % 2;
     if (is("errors") || (is("warms_up") && uptime < 4) || (is("breaker") && uptime < 40)) return is_chosen * 500;
+    if (is("restarted_busier")) return (rand() % 10 == 0) * 503;
+    if (is("busier")) return (rand() % 4 != 0) * 503;
     if (is("rare_error")) return (request_count == 400) * 500;
     if (is("rate_limit")) return is_chosen * 429;
     if (is("busy")) return is_chosen * 503;
@@ -72,6 +79,7 @@ static void serve(int fd, const char *request, const char *value, int len) {
         return reply(fd, 200, 0);
     }
     if (strcmp(method, "GET")) return reply(fd, 405, 0);
+    if (is("read_errors")) return reply(fd, 500, 0);
     int file = open(key, O_RDONLY);
     reply(fd, file < 0 ? 404 : 200, file < 0 ? 0 : read(file, body, sizeof body));
     close(file);
@@ -112,7 +120,8 @@ int main(int argc, char **argv) {
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
     if (bind(listener, (void *)&address, sizeof address) || listen(listener, CONNECTIONS)) return 1;
     for (;;) {
-        poll(fds, CONNECTIONS, -1);
+        if (!poll(fds, CONNECTIONS, is("idle_timeout") ? 20 : -1))
+            for (int i = 1; i < CONNECTIONS; i++) close(fds[i].fd), fds[i].fd = -1;
         for (int i = 1; i < CONNECTIONS; i++)
             if (fds[i].revents) receive(&fds[i], input[i], &input_len[i]);
         if (fds[0].revents) {

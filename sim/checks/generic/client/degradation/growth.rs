@@ -1,4 +1,4 @@
-//! Finds disk space, open files and connections that keep growing while the clients only overwrite keys.
+//! Finds disk space, files, open files and connections that keep growing while the clients only overwrite keys.
 
 use std::ops::Range;
 
@@ -15,6 +15,7 @@ const WRITES_MIN: u64 = 100;
 const WRITES_PER_NEW_ITEM_MIN: u64 = 50;
 /// Most logs are left alone until they are larger than this.
 const BYTES_MIN: f64 = 4e6;
+const FILES_MIN: f64 = 100.0;
 /// Pools and caches of files are seldom larger than this.
 const DESCRIPTORS_MIN: f64 = 32.0;
 /// Each quarter must add this share of the growth. A pool that has filled up adds none.
@@ -68,6 +69,9 @@ fn judge(
         {
             ("disk space", "disk_used_max")
         }
+        Quantity::FileCount if is_live_data_constant && growth >= FILES_MIN => {
+            ("the number of files", "files_max")
+        }
         Quantity::Connections if growth >= DESCRIPTORS_MIN => {
             ("the number of connections", "connections_max")
         }
@@ -90,7 +94,7 @@ fn judge(
         writes.new_count
     );
     let has_dropped = values.windows(2).any(|pair| pair[0] - pair[1] > growth / 100.0);
-    let certainty = match (has_dropped, is_disk) {
+    let certainty = match (has_dropped, is_disk || series.quantity == Quantity::FileCount) {
         (true, _) => "This is likely a leak, because some was freed and the troughs still rise",
         (false, true) => {
             "This is not certain: nothing was freed, so the run may have ended before the first compaction"
@@ -112,7 +116,7 @@ fn judge(
     })
 }
 
-/// At most one warning of disk space, and one of descriptors.
+/// At most one warning of the disk, and one of descriptors.
 pub(super) fn find(
     view: &CheckView<'_>,
     operations: &Operations,
@@ -132,6 +136,7 @@ pub(super) fn find(
             |quantity, least| view.peak_of(node, quantity).is_some_and(|peak| peak as f64 >= least);
         // Most runs end here, without the cost of building any series.
         if !is_above(Quantity::DiskUsed, BYTES_MIN)
+            && !is_above(Quantity::FileCount, FILES_MIN)
             && !is_above(Quantity::OpenFiles, DESCRIPTORS_MIN)
             && !is_above(Quantity::Connections, DESCRIPTORS_MIN)
         {
@@ -144,7 +149,7 @@ pub(super) fn find(
                 .find(|it| it.quantity == quantity)
                 .and_then(|it| judge(it, &series, &writes, &stretch))
         };
-        disk = disk.or_else(|| find(Quantity::DiskUsed));
+        disk = disk.or_else(|| find(Quantity::DiskUsed)).or_else(|| find(Quantity::FileCount));
         // A program's open files include its sockets.
         descriptors = descriptors
             .or_else(|| find(Quantity::Connections))

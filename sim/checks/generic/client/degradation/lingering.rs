@@ -1,6 +1,6 @@
 //! Finds outages that go on long after their fault has ended and the servers have started again.
 //!
-//! Only writes that were invoked after that count. One that was already waiting says more about its
+//! Only operations that were invoked after that count. One that was already waiting says more about its
 //! client's timeout than about the service.
 
 use std::ops::Range;
@@ -26,7 +26,7 @@ struct Outage {
     fault: Range<Time>,
     /// The end of the fault, or of the last restart or election since.
     since_ns: Time,
-    /// The end of the last write that did not succeed.
+    /// The end of the last operation that did not succeed.
     until_ns: Time,
     /// How much of that time the clients have shown to be without service.
     length_ns: Time,
@@ -39,6 +39,8 @@ struct Outage {
 pub(super) struct OutageTracker {
     first_success_ns: Option<Time>,
     last_success_ns: Time,
+    /// `None` if nothing has failed since the last success.
+    have_only_reads_failed: Option<bool>,
     current: Option<Outage>,
     /// Whether the next operation is the first of the new clients.
     has_new_clients: bool,
@@ -53,12 +55,23 @@ impl OutageTracker {
     }
 
     pub fn record(&mut self, operation: &FinishedOperation, view: &CheckView<'_>) {
-        if operation.class != OperationClass::Read {
-            self.record_write(operation, view.fault_periods().last(), view.last_start_step_ns());
+        let is_read = operation.class == OperationClass::Read;
+        let is_answered = operation.ending == Ending::Answered;
+        // A client may never get to its write because the read before it fails. A read that succeeds ends
+        // only such an outage, since replicas serve reads without a leader.
+        if is_read && is_answered && !self.have_only_reads_failed.unwrap_or(false) {
+            return;
         }
+        self.have_only_reads_failed =
+            (!is_answered).then(|| is_read && self.have_only_reads_failed != Some(false));
+        let fault = view
+            .fault_periods()
+            .last()
+            .filter(|it| self.last_success_ns <= it.end.saturating_add(ONSET_NS_MAX));
+        self.record_attempt(operation, fault, fault.map_or(0, |_| view.last_start_step_ns()));
     }
 
-    fn record_write(
+    fn record_attempt(
         &mut self,
         operation: &FinishedOperation,
         fault: Option<&Range<Time>>,
@@ -73,9 +86,7 @@ impl OutageTracker {
         if self.current.as_ref().is_some_and(|it| Some(&it.fault) != fault) {
             self.close();
         }
-        if let Some(fault) = fault.filter(|it| {
-            it.end <= operation.invoked_ns && self.last_success_ns <= it.end + ONSET_NS_MAX
-        }) {
+        if let Some(fault) = fault.filter(|it| it.end <= operation.invoked_ns) {
             self.extend(operation, fault, fault.end.max(started_ns).max(self.last_success_ns));
         }
         if is_answered {
@@ -101,7 +112,8 @@ impl OutageTracker {
             cause: String::new(),
         });
         let pause_ns = operation.invoked_ns.saturating_sub(outage.until_ns);
-        let waited_ns = operation.ended_ns - operation.invoked_ns.max(outage.until_ns);
+        let waited_ns =
+            operation.ended_ns.saturating_sub(operation.invoked_ns.max(outage.until_ns));
         // The service may have been back for all of the pause before a success.
         let pause_ns =
             if operation.ending == Ending::Answered { 0 } else { pause_ns.min(PAUSE_NS_MAX) };
@@ -169,7 +181,11 @@ mod tests {
             };
             let fault = 2_000 * MS..if ms < fault_end_ms { Time::MAX } else { fault_end_ms * MS };
             let started_ns = if ms < started_ms { 0 } else { started_ms * MS };
-            tracker.record_write(&write, Some(&fault).filter(|_| ms >= 2_000), started_ns);
+            tracker.record_attempt(
+                &write,
+                Some(&fault).filter(|_| (2_000..=back_ms).contains(&ms)),
+                started_ns,
+            );
         }
         let (longest_ns, warning) = tracker.finish(&Operations::default());
         (longest_ns / MS, warning.is_some())

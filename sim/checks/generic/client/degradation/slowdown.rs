@@ -9,7 +9,9 @@ use seed::internal::OperationClass;
 use super::calm::{Operations, Timeline, split};
 use super::warning::{Warning, curve_over, format_latency};
 
-/// The fewest operations whose latencies are compared with others.
+/// The fewest operations that are compared with those at another time. The ratio is high enough for so few.
+const COMPARED_OPERATIONS_MIN: usize = 10;
+/// The fewest in each quarter of a drift.
 const OPERATIONS_MIN: usize = 20;
 /// A smaller difference is not worth a warning, whatever the ratio.
 const DIFFERENCE_NS_MIN: Time = 1_000_000;
@@ -25,6 +27,28 @@ const CLASSES: [(OperationClass, &str); 3] = [
     (OperationClass::Other, "command"),
 ];
 const BOUND: &str = "slowdowns <= 0";
+
+/// The latencies of each of `CLASSES` without faults, if it has enough operations.
+#[derive(Clone, Copy)]
+pub(super) struct NormalLatencies([Option<Quartiles>; 3]);
+
+impl NormalLatencies {
+    pub fn of(operations: &Operations, period: &Range<Time>) -> NormalLatencies {
+        NormalLatencies(
+            CLASSES.map(|(class, _)| {
+                Quartiles::of(operations, class, period, COMPARED_OPERATIONS_MIN)
+            }),
+        )
+    }
+
+    /// Those before the first fault.
+    pub fn before_faults(timeline: &Timeline<'_>) -> Option<NormalLatencies> {
+        Some(NormalLatencies::of(
+            timeline.operations,
+            &(timeline.load.start..timeline.disturbances.first()?.start),
+        ))
+    }
+}
 
 #[derive(Clone, Copy)]
 struct Quartiles {
@@ -126,23 +150,27 @@ pub(super) fn drift(operations: &Operations, stretch: &Range<Time>) -> Option<Wa
     latency.or_else(|| throughput_drift(operations, stretch))
 }
 
-/// Compares the time before the first fault with the second half of that between the last and `end`.
-pub(super) fn after_faults(timeline: &Timeline<'_>, end: Time) -> Option<Warning> {
+/// Compares the second half of the time between the last fault and `end` with `normal`.
+pub(super) fn after_faults(
+    timeline: &Timeline<'_>,
+    normal: NormalLatencies,
+    end: Time,
+) -> Option<Warning> {
     let Timeline { load, disturbances, operations } = timeline;
-    let before = load.start..disturbances.first()?.start;
+
     let quiet_from = disturbances.iter().filter(|it| it.start < end).map(|it| it.end).max()?;
     if end.checked_sub(quiet_from)? < 2 * CATCH_UP_NS_MIN {
         return None;
     }
     let [_, after] = split(&(quiet_from..end));
-    CLASSES.into_iter().find_map(|(class, name)| {
-        let before = Quartiles::of(operations, class, &before, OPERATIONS_MIN)?;
-        let after = Quartiles::of(operations, class, &after, OPERATIONS_MIN)?;
+    CLASSES.into_iter().zip(normal.0).find_map(|((class, name), before)| {
+ let before = before?;
+ let after = Quartiles::of(operations, class, &after, COMPARED_OPERATIONS_MIN)?;
         after.is_slower_than(before, AFTER_FAULTS_PERCENT_MIN).then(|| Warning {
             at_ns: end,
             subject: format!("{name} latency does not come back after a fault"),
             detail: format!(
-                "its median is {} before the first fault, and {} after the last",
+                "its median is {} without faults, and {} after the last",
                 format_latency(before.median),
                 format_latency(after.median)
             ),
@@ -180,7 +208,8 @@ mod tests {
         let stays_slow = |slow: Range<Time>| {
             let operations = steady_writes(8, |at| if slow.contains(&at) { 9 * MS } else { MS });
             let fault = 2 * SECOND..3 * SECOND;
-            after_faults(&Timeline::new(0..8 * SECOND, &[fault], &[], &operations), 8 * SECOND)
+            let timeline = Timeline::new(0..8 * SECOND, &[fault], &[], &operations);
+            after_faults(&timeline, NormalLatencies::before_faults(&timeline).unwrap(), 8 * SECOND)
                 .is_some()
         };
         assert!(stays_slow(2 * SECOND..8 * SECOND));

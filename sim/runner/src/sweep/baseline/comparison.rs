@@ -14,7 +14,10 @@ const FALSE_ALARM_RATE_MAX: f64 = 0.01;
 /// With very many seeds any change is significant, so a metric must also be worse by this factor.
 const RATIO_MIN: f64 = 1.1;
 /// With fewer seeds, not even a metric that is worse in every one would be significant.
-const SEEDS_MIN: usize = 25;
+pub(super) const SEEDS_MIN: usize = 25;
+/// A metric that is worse by this factor gets a warning if it is significant by itself, at this level.
+const SUSPECTED_RATIO_MIN: f64 = 1.5;
+const SUSPECTED_LEVEL: f64 = 0.01;
 pub(super) const ACKS: &str = "acks";
 
 /// How a metric gets worse.
@@ -42,7 +45,7 @@ const METRICS: &[(&str, Kind)] = &[
     ("calm_write_p99", Kind::Latency(SlowestWrites)), ("calm_read_p99", Kind::Latency(SlowestReads)),
     ("throughput", Kind::Rate), ("record_rate", Kind::Rate), ("row_rate", Kind::Rate),
     ("no_ack_max", TIME), ("no_leader_total", TIME), ("lease_gap_total", TIME),
-    ("outage_after_fault_max", TIME), ("recovery_time", Kind::Loss(1.0)),
+    ("outage_after_fault_max", Kind::Loss(200.0)), ("recovery_time", Kind::Loss(1.0)),
     ("snapshot_max", Kind::Loss(1.0)), ("thread_late_max", TIME),
     ("reelections", COUNT), ("generations", COUNT), ("snapshots_installed", COUNT),
     ("failures", COUNT), ("unknowns", COUNT), ("records_failed", COUNT),
@@ -89,12 +92,17 @@ pub struct BaselineComparison {
     pub seeds: usize,
     /// The worst first.
     pub regressions: Vec<Regression>,
-    /// Why nothing was compared, if so.
+    /// The metrics that are much worse, but in too few seeds to rule out chance.
+    pub suspected: Vec<Regression>,
+    /// The metrics that the baseline has, and most seeds now lack.
+    pub missing: Vec<&'static str>,
+    /// Why nothing was compared or remembered, if so.
     pub not_compared: Option<String>,
 }
 
 impl BaselineComparison {
-    pub(super) fn not_made(why: String) -> BaselineComparison {
+    /// A comparison that could not be made.
+    pub fn not_made(why: String) -> BaselineComparison {
         BaselineComparison { not_compared: Some(why), ..BaselineComparison::default() }
     }
 }
@@ -209,7 +217,8 @@ pub(super) fn compare(
     let seeds = all.iter().map(|(.., values)| seed_count(values)).max().unwrap_or(0);
     if seeds < SEEDS_MIN {
         return BaselineComparison::not_made(format!(
-            "each side needs {SEEDS_MIN} seeds that did not fail, without aimed runs, and one has {seeds}"
+            "not compared with the baseline: each side needs {SEEDS_MIN} seeds that did not fail and were not \
+             aimed, and one has {seeds}"
         ));
     }
     let compared: Vec<_> =
@@ -217,12 +226,34 @@ pub(super) fn compare(
     // Bonferroni's correction holds however the metrics depend on each other.
     let level = FALSE_ALARM_RATE_MAX / (compared.len() * scenario_count) as f64;
     let acks = values_of(ACKS);
-    let mut regressions: Vec<_> = compared
-        .iter()
-        .filter_map(|(name, kind, values)| regression(name, *kind, values, &acks, level))
-        .collect();
-    regressions.sort_by(|a, b| b.ratio.ln().abs().total_cmp(&a.ratio.ln().abs()));
-    BaselineComparison { metrics: compared.len(), seeds, regressions, not_compared: None }
+    let worse_at = |level| {
+        let mut worse: Vec<_> = compared
+            .iter()
+            .filter_map(|(name, kind, values)| regression(name, *kind, values, &acks, level))
+            .collect();
+        worse.sort_by(|a, b| b.ratio.ln().abs().total_cmp(&a.ratio.ln().abs()));
+        worse
+    };
+    let regressions = worse_at(level);
+    let mut suspected = worse_at(SUSPECTED_LEVEL);
+    suspected
+        .retain(|it| it.ratio.ln().abs() >= SUSPECTED_RATIO_MIN.ln() && !regressions.contains(it));
+    // A sweep with fewer seeds has fewer values of every metric.
+    let sizes =
+        [0, 1].map(|side| all.iter().map(|(.., values)| values[side].len()).max().unwrap_or(0));
+    let is_missing = |[before, after]: &[Values; 2]| {
+        before.len() >= SEEDS_MIN && 2 * after.len() * sizes[0] < before.len() * sizes[1]
+    };
+    let missing =
+        all.iter().filter(|(.., values)| is_missing(values)).map(|(name, ..)| *name).collect();
+    BaselineComparison {
+        metrics: compared.len(),
+        seeds,
+        regressions,
+        suspected,
+        missing,
+        not_compared: None,
+    }
 }
 
 #[cfg(test)]
@@ -241,6 +272,7 @@ mod tests {
         Baseline {
             format: 1,
             scenario: "s".into(),
+            test: String::new(),
             metrics,
             traced_seeds: Vec::new(),
             waits: Vec::new(),
@@ -281,5 +313,19 @@ mod tests {
             .is_empty()
         );
         assert_eq!(worse(0..50, &[("acks", 1.0), ("frames", 2.0)]), ["frames"]);
+    }
+
+    #[test]
+    fn a_few_much_worse_seeds_and_a_lost_metric_are_named() {
+        let before = baseline(0..30, &[("write_p50", 1.0), ("read_p50", 1.0)]);
+        let mut after = baseline(0..30, &[("write_p50", 1.0)]);
+        after.metrics.get_mut("write_p50").unwrap()[..10]
+            .iter_mut()
+            .for_each(|(_, value)| *value *= 100.0);
+        let comparison = compare(&before, &after, 20);
+        assert_eq!(
+            (comparison.suspected[0].metric, comparison.missing),
+            ("write_p50", vec!["read_p50"])
+        );
     }
 }

@@ -83,12 +83,18 @@ impl Network {
         self.listeners.insert((host, port), Listener { id, ..Listener::default() });
         if env.hosts.is_node(host) {
             self.last_listen_ns = env.now();
+            self.servers.insert(host);
         }
         Ok(OpOutput::Number(id))
     }
 
     pub(super) fn is_listening(&self, env: &Env, host: usize, port: Port) -> bool {
         env.hosts[host].has_process() && self.listeners.contains_key(&(host, port))
+    }
+
+    /// The nodes that have listened, and now do not.
+    pub fn closed_servers(&self) -> impl Iterator<Item = usize> {
+        self.servers.iter().copied().filter(|host| !self.has_listener(*host))
     }
 
     /// Whether the host listens on any port, as a server does and a job does not.

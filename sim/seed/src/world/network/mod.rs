@@ -69,6 +69,8 @@ pub(crate) struct Network {
     last_listener_id: u64,
     /// When a node last began to listen.
     pub last_listen_ns: crate::Time,
+    /// The nodes that have ever listened.
+    servers: std::collections::BTreeSet<usize>,
     /// Indexed by host.
     read_throttles: Vec<SocketReadThrottle>,
     /// The number of [`MessageFault`]s on all links.
