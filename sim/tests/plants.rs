@@ -187,6 +187,8 @@ fn every_check_catches_some_injected_bug() {
     covered.insert("no_process_crash");
     // These are for programs too. `recovery` and `clients` have the servers that fail them.
     covered.extend(["service_recovers", "final_command_succeeds", "never_printed", "reads_valid"]);
+    // See `verdicts::degraded`.
+    covered.insert("service_healthy");
     // See `programs::search::reply_that_reports_corruption_fails_a_storm`.
     covered.insert("no_corruption_reported");
     covered.remove("kernel");

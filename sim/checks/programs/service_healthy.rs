@@ -58,6 +58,8 @@ struct ServiceHealthy {
     is_judging: bool,
     is_after_final_fault: bool,
     runs_commands: bool,
+    /// Whether `service_recovers` fails the run, which says more than a share of errors.
+    is_service_down: bool,
     operation_count: u64,
     before_faults: QuietPeriod,
     after_heal: QuietPeriod,
@@ -200,6 +202,9 @@ impl ServiceHealthy {
     }
 
     fn judge(&self, view: &CheckView<'_>) -> Judgement {
+        if self.is_service_down {
+            return Judgement::Healthy;
+        }
         if let Some((finding, at_ns)) =
             self.lost_request.clone().filter(|_| self.allowed_share == 0.0)
         {
@@ -268,6 +273,7 @@ impl Check for ServiceHealthy {
             }
             _ => {}
         }
+        self.is_service_down |= observed.get().is_some_and(ServiceEvent::is_certain_outage);
         self.runs_commands |=
             matches!(observed.get(), Some(ClientEvent::Invoked { kind: "run", .. }));
         if let Some(ServiceEvent::StayedBlocked { request, waited_ns, .. }) = observed.get()

@@ -461,6 +461,9 @@ pub struct CheckSettings {
     pub final_command: Option<String>,
     /// `check.service_recovers`, if it is set.
     pub service_recovers: Option<bool>,
+    /// `check.maintenance_when`.
+    #[doc(hidden)]
+    pub maintenance_when: Option<String>,
     /// `check.error_share`, in parts per million.
     #[doc(hidden)]
     pub error_share_ppm: u32,

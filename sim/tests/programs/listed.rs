@@ -33,6 +33,7 @@ lasts = "10ms"
 const CLIENT: &str = r#"
 for f in write read; do for type in invoke ok; do
     echo '{"type": "'$type'", "f": "'$f'", "key": "k", "value": 1}'
+    sleep 0.001
 done; done
 "#;
 

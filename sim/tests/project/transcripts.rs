@@ -244,8 +244,8 @@ fn extract_commands(text: &str) -> Vec<Vec<String>> {
 /// Commands with these arguments are not run here, because they write to the work tree, need a file
 /// or take minutes. CI's step `results` runs `update-results --check`, which reproduces each report,
 /// and other tests cover the rest.
-const ARGS_TESTED_ELSEWHERE: [&str; 5] =
-    ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl"];
+const ARGS_TESTED_ELSEWHERE: [&str; 6] =
+    ["update-results", "reproduce", "--keep", "--update-results", "FILE.jsonl", "--baseline"];
 
 /// Returns whether a command needs the reader's files or machine, or a suite that `.ci/suites` runs.
 fn needs_setup(words: &[String]) -> bool {

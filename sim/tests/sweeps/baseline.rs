@@ -31,7 +31,7 @@ fn slower_disk_is_named_with_its_ratio_and_a_seed() {
         ],
     );
     assert!(std::fs::read_to_string(dir.0.join("j.xml")).unwrap().contains("write_p50 is"));
-    for same_or_better in ["--interleaving 1", "--set profile.disk_sync=100us"] {
+    for same_or_better in ["--interleaving 1", "--set profile.disk_sync=90us..110us"] {
         dir.run_wavetank(&format!("{SWEEP} {same_or_better}"))
             .assert_exit_and_phrases(0, &["baseline: 0 of"]);
     }
@@ -64,7 +64,7 @@ fn baseline_from_an_earlier_version_is_compared() {
         dir.0.join("main.jsonl"),
     )
     .unwrap();
-    let lines = dir.run_json(&format!("{SWEEP} --set profile.disk_sync=20ms --format json"));
+    let lines = dir.run_json(&format!("{SWEEP} --set profile.disk_sync=19ms..21ms --format json"));
     let regressions =
         lines.last().unwrap()["summary"]["baseline"]["regressions"].as_array().unwrap();
     let p50 = regressions.iter().find(|it| it["metric"] == "write_p50").unwrap();

@@ -124,6 +124,7 @@ fn odd_but_correct_services_pass_a_storm_without_a_warning() {
         "busy",
         "pauses",
         "compacted_journal",
+        "lagging_compaction",
         "caches_files",
         "restarted_late",
     ] {
@@ -168,6 +169,20 @@ fn each_warning_has_a_curve_and_a_bound_that_fails_its_run() {
     ] {
         assert_warns(&dir, &dir.sweep_mode(mode, BUILT_IN, &crash, ""), "0", &[phrase]);
     }
+}
+
+#[test]
+fn election_without_a_fault_gets_a_warning_unless_it_is_announced() {
+    let dir = project("elections");
+    let script = "sleep {id}; sleep {id}; echo handing over; echo leads; exec sleep 999";
+    let tables = format!(
+        "[cluster.group.raft]\nhosts = ['n2', 'n3']\nrun = \"sh -c '{script}'\"\nleader_when = 'leads'\n[check]\nalways = []\n"
+    );
+    let sweep = |options: &str| {
+        dir.sweep_mode("plain", BUILT_IN, &tables, &format!("--set hosts=3 duration=6s {options}"))
+    };
+    sweep("").assert_exit_and_phrases(0, &["elections that no fault explains; 1 in all"]);
+    assert_quiet_pass(&sweep("check.maintenance_when=handing"));
 }
 
 #[test]

@@ -13,10 +13,11 @@ mod warning;
 use std::cell::OnceCell;
 use std::ops::Range;
 
-use events::{HistoryEvent, ReplyEvent};
-use host::{Event, NoteKind};
+use events::{HistoryEvent, ProgramEvent, ReplyEvent};
+use host::settings::Setting;
+use host::{Event, LinePattern, NoteKind};
 use seed::Time;
-use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, RunNote};
 use seed::internal::{ControlResult, ControlRun, OperationClass, SOAK_PHASE, format_seconds};
@@ -50,6 +51,7 @@ struct Degradation {
     outages: OutageTracker,
     /// When a node went down or came up, or was told to hand over its leadership, without a fault.
     upsets_ns: Vec<Time>,
+    maintenance_pattern: Option<LinePattern>,
     isr_shrinks: in_sync_set::Shrinks,
     soak_began_ns: Option<Time>,
     /// From a replay of a seed that soaks.
@@ -108,6 +110,11 @@ impl Degradation {
             }
             _ => {}
         }
+    }
+
+    fn announces_maintenance(&self, observed: &ObservedEvent<'_>) -> bool {
+        let Some(ProgramEvent::Printed { text }) = observed.get() else { return false };
+        self.maintenance_pattern.as_ref().is_some_and(|pattern| pattern.matches(text))
     }
 
     fn findings(&self, view: &CheckView<'_>) -> Option<&(Vec<Measure>, Vec<Warning>)> {
@@ -189,9 +196,16 @@ impl Check for Degradation {
         ClientEvent,
         HistoryEvent,
         ReplyEvent,
+        ProgramEvent,
         leadership::Event,
         in_sync_set::Event
     );
+
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+        let pattern = settings.maintenance_when.as_deref();
+        self.maintenance_pattern = pattern.map(|it| LinePattern::parse(it, "")).transpose()?;
+        Ok(())
+    }
 
     fn ignores(&self, event: &dyn Event) -> bool {
         leadership::is_intended_change(event) == Some(false) || in_sync_set::is_irrelevant(event)
@@ -212,7 +226,9 @@ impl Check for Degradation {
             }
         } else if let Some(event) = observed.get() {
             self.on_kernel_event(observed, event, view);
-        } else if leadership::is_intended_change(observed.event) == Some(true) {
+        } else if leadership::is_intended_change(observed.event) == Some(true)
+            || self.announces_maintenance(observed)
+        {
             self.upsets_ns.push(observed.at);
         } else {
             self.isr_shrinks.observe(observed);

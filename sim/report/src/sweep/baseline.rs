@@ -57,7 +57,7 @@ impl BaselineReporter {
 
     /// Remembers a finished sweep, or adds the comparison to it.
     pub fn apply(&self, session: &Session, result: &mut SweepResult) -> Result<(), Error> {
-        let mut current = Baseline::of(result);
+        let mut current = Baseline::of(&result.scenario, &result.tally);
         let Some(earlier) = &self.earlier else {
             if let Some(why) = current.shortcoming() {
                 result.baseline = Some(BaselineComparison::not_made(why));

@@ -12,7 +12,7 @@ use seed::internal::{OperationClass, explicit_settings};
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
-use super::SweepResult;
+use super::tally::SweepTally;
 use crate::error::Error;
 use crate::hash::short_hash;
 use crate::json::to_json_line;
@@ -101,8 +101,7 @@ fn hash_of_test(scenario: &Scenario) -> String {
 impl Baseline {
     /// The metrics of a sweep, without `waits`. An aimed run has no counterpart in another build, and a
     /// seed that failed may have ended early, so neither counts.
-    pub fn of(result: &SweepResult) -> Baseline {
-        let tally = &result.tally;
+    pub fn of(scenario: &Scenario, tally: &SweepTally) -> Baseline {
         let failed: std::collections::BTreeSet<u64> =
             tally.failures_by_kind.values().flat_map(|it| &it.seeds).copied().collect();
         let counts = |(seed, _): &(u64, f64)| {
@@ -117,8 +116,8 @@ impl Baseline {
         let seeds = metrics.get(comparison::ACKS).into_iter().flatten();
         Baseline {
             format: FORMAT,
-            scenario: without_hash(&result.scenario.name).to_string(),
-            test: hash_of_test(&result.scenario),
+            scenario: without_hash(&scenario.name).to_string(),
+            test: hash_of_test(scenario),
             traced_seeds: seeds
                 .filter(|(_, acks)| *acks > 0.0)
                 .map(|(seed, _)| *seed)

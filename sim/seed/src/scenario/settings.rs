@@ -61,7 +61,10 @@ host::settings! {
         allow_stale_reads: bool = "off";
         /// A regular expression that no line of a server's output may match.
         never_printed: LinePattern = "";
-        /// A command that runs on a client's host at the end of the run, and must exit with 0
+        /// A regular expression for the lines with which a program, or its client, announces a change
+ /// that is meant to happen, such as a transfer of leadership. Warnings treat it like a fault.
+ maintenance_when: LinePattern = "";
+ /// A command that runs on a client's host at the end of the run, and must exit with 0
         /// within `settle`. Otherwise its output is the violation.
         final_command: Text = "";
     }
@@ -201,6 +204,7 @@ impl OptionalKeys {
             never_printed: non_empty(host::settings::Setting::show(&keys.never_printed)),
             final_command: non_empty(keys.final_command.0.clone()),
             service_recovers: self.sets_service_recovers.then_some(keys.service_recovers),
+            maintenance_when: non_empty(host::settings::Setting::show(&keys.maintenance_when)),
             error_share_ppm: keys.error_share.0,
             settle: head.settle,
             allows_stale_reads: keys.allow_stale_reads,

@@ -37,6 +37,11 @@ static void store(const char *key, const char *value, int len) {
         if (write(journal, value, len) != len) abort();
         if (is("compacted_journal") && lseek(journal, 0, SEEK_END) > 40 << 20 && ftruncate(journal, 0)) abort();
     }
+    if (is("lagging_compaction")) {
+        // Each compaction leaves a little more than the one before.
+        if (write(journal, value, len) != len) abort();
+        if (lseek(journal, 0, SEEK_END) > 20 << 20 && ftruncate(journal, request_count * 1000)) abort();
+    }
     if (is("leaves_files")) {
         char name[32];
         sprintf(name, "done.%d", request_count);

@@ -13,20 +13,23 @@ use super::warning::{COLUMNS, Warning, curve};
 const WRITES_MIN: u64 = 100;
 /// The live data counts as constant if at most one in this many writes adds to it.
 const WRITES_PER_NEW_ITEM_MIN: u64 = 50;
-/// Most logs are left alone until they are larger than this.
-const BYTES_MIN: f64 = 4e6;
+/// Most logs are left alone until they are larger than this. Like the next two, it applies to the troughs.
+const BYTES_MIN: f64 = 3e6;
 const FILES_MIN: f64 = 100.0;
 /// Pools and caches of files are seldom larger than this.
 const DESCRIPTORS_MIN: f64 = 32.0;
 /// Each quarter must add this share of the growth. A pool that has filled up adds none.
 const STEP_SHARE_MIN: f64 = 0.125;
 
-/// The lowest value in each quarter, if each is well above the one before. Compaction makes a sawtooth,
-/// whose troughs do not rise.
-fn rising_troughs(values: &[f64]) -> Option<[f64; 4]> {
+/// The lowest value in each quarter.
+fn troughs_of(values: &[f64]) -> [f64; 4] {
     let quarter = |index: usize| &values[values.len() * index / 4..values.len() * (index + 1) / 4];
-    let troughs: [f64; 4] =
-        std::array::from_fn(|index| quarter(index).iter().copied().fold(f64::INFINITY, f64::min));
+    std::array::from_fn(|index| quarter(index).iter().copied().fold(f64::INFINITY, f64::min))
+}
+
+/// The troughs, if each is well above the one before. Compaction makes a sawtooth, whose troughs do not rise.
+fn rising_troughs(values: &[f64]) -> Option<[f64; 4]> {
+    let troughs = troughs_of(values);
     let step_min = (troughs[3] - troughs[0]) * STEP_SHARE_MIN;
     // The last trough is at the start of its quarter, and says nothing about the rest.
     let is_still_rising = values.last().is_some_and(|last| *last > troughs[3]);
@@ -40,8 +43,9 @@ fn values_of(series: &Series) -> Vec<f64> {
     series.values.iter().flatten().copied().collect()
 }
 
-fn growth_of(values: &[f64]) -> f64 {
-    values.last().zip(values.first()).map_or(0.0, |(last, first)| last - first)
+fn growth_of(series: &Series) -> f64 {
+    let [first, .., last] = troughs_of(&values_of(series));
+    last - first
 }
 
 /// The writes in a stretch.
@@ -58,7 +62,9 @@ fn judge(
     stretch: &Range<Time>,
 ) -> Option<Warning> {
     let values = values_of(series);
-    let growth = growth_of(&values);
+    let troughs = rising_troughs(&values)?;
+    // The last value may be at the top of a sawtooth.
+    let growth = troughs[3] - troughs[0];
     let is_live_data_constant = writes.new_count * WRITES_PER_NEW_ITEM_MIN <= writes.count;
     // Even a file for each key would not explain this many descriptors.
     let outgrows_keys = growth >= DESCRIPTORS_MIN.max(2.0 * writes.new_count as f64)
@@ -78,17 +84,17 @@ fn judge(
         Quantity::OpenFiles if outgrows_keys => ("the number of open files", "open_files_max"),
         _ => return None,
     };
-    let troughs = rising_troughs(&values)?;
+
     let is_disk = series.quantity == Quantity::DiskUsed;
     let show =
         |value: f64| if is_disk { format_bytes(value as u64) } else { format_thousands(value) };
     let kinds = all.iter().filter(|it| is_disk && it.quantity == Quantity::FileBytes);
-    let kind = kinds.max_by(|a, b| growth_of(&values_of(a)).total_cmp(&growth_of(&values_of(b))));
+    let kind = kinds.max_by(|a, b| growth_of(a).total_cmp(&growth_of(b)));
     let detail = format!(
         "on {} from {} to {}{}, over {} writes of which {} went to new keys",
         series.host,
         show(values[0]),
-        show(values[0] + growth),
+        show(values[values.len() - 1]),
         kind.map_or(String::new(), |kind| format!(", mostly in `{}`", kind.detail)),
         format_thousands(writes.count),
         writes.new_count

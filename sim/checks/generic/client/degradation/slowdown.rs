@@ -13,6 +13,8 @@ use super::warning::{Warning, curve_over, format_latency};
 const COMPARED_OPERATIONS_MIN: usize = 10;
 /// The fewest in each quarter of a drift.
 const OPERATIONS_MIN: usize = 20;
+/// In a shorter time, a few slow fsyncs look like a trend.
+const DRIFT_NS_MIN: Time = 2_000_000_000;
 /// A smaller difference is not worth a warning, whatever the ratio.
 const DIFFERENCE_NS_MIN: Time = 1_000_000;
 /// Latency that grows with all work done so far rises by less than twofold in the second half of a run.
@@ -146,6 +148,9 @@ fn throughput_drift(operations: &Operations, stretch: &Range<Time>) -> Option<Wa
 }
 
 pub(super) fn drift(operations: &Operations, stretch: &Range<Time>) -> Option<Warning> {
+    if stretch.end - stretch.start < DRIFT_NS_MIN {
+        return None;
+    }
     let latency = CLASSES.into_iter().find_map(|class| latency_drift(operations, class, stretch));
     latency.or_else(|| throughput_drift(operations, stretch))
 }
