@@ -36,8 +36,9 @@ fn project(name: &str) -> TestDir {
 impl TestDir {
     /// Writes `test.toml`, and sweeps seed 0 of it. `run` would replay a failure with more time.
     fn sweep_mode(&self, mode: &str, workload: &str, tables: &str, options: &str) -> CommandOutput {
+        let hosts = 1 + ["'n2'", "'n3'"].iter().filter(|host| tables.contains(**host)).count();
         let text = format!(
-            "title = 'test'\nprofile = 'ssd_lan'\nduration = '4s'\nsettle = '20s'\n[cluster]\nhosts = 1\n\
+            "title = 'test'\nprofile = 'ssd_lan'\nduration = '4s'\nsettle = '20s'\n[cluster]\nhosts = {hosts}\n\
              program = './service {mode}'\n[[workload]]\n{workload}\n{tables}"
         );
         let seeds = if options.contains("--seeds") { "" } else { " --seeds 0..1" };
@@ -104,7 +105,7 @@ fn requests_that_keep_failing_after_a_fault_fail() {
         ("restarted_busier", BUILT_IN),
         ("restarted_errors", COMMAND),
     ] {
-        let phrases = ["keep failing after all faults were healed", "against 0 of"];
+        let phrases = ["keep failing after all faults were healed", "operations without faults"];
         dir.sweep_mode(mode, workload, &crash, "").assert_exit_and_phrases(2, &phrases);
     }
     let final_fault = HEALTHY.replace("[]", "['acked_durable']");
@@ -145,7 +146,7 @@ fn odd_but_correct_services_pass_a_storm_without_a_warning() {
 #[test]
 #[ignore = "slow tier"]
 fn each_warning_has_a_curve_and_a_bound_that_fails_its_run() {
-    let dir = project("warnings");
+    let dir = project("curves");
     let soak = "--seeds 18..19";
     let large = format!("{BUILT_IN}\nvalue_size = '20KB'");
     for (mode, phrases) in [
@@ -179,7 +180,7 @@ fn election_without_a_fault_gets_a_warning_unless_it_is_announced() {
         "[cluster.group.raft]\nhosts = ['n2', 'n3']\nrun = \"sh -c '{script}'\"\nleader_when = 'leads'\n[check]\nalways = []\n"
     );
     let sweep = |options: &str| {
-        dir.sweep_mode("plain", BUILT_IN, &tables, &format!("--set hosts=3 duration=6s {options}"))
+        dir.sweep_mode("plain", BUILT_IN, &tables, &format!("--set duration=6s {options}"))
     };
     sweep("").assert_exit_and_phrases(0, &["elections that no fault explains; 1 in all"]);
     assert_quiet_pass(&sweep("check.maintenance_when=handing"));
@@ -192,7 +193,7 @@ fn job_that_fails_late_and_slow_crash_loop_fail() {
         let tables = format!(
             "[cluster.group.worker]\nhosts = ['n2']\nrun = \"sh -c '{script}'\"\nrestart = '{policy}'\n{HEALTHY}"
         );
-        dir.sweep_mode("plain", BUILT_IN, &tables, "--set hosts=2 duration=500ms")
+        dir.sweep_mode("plain", BUILT_IN, &tables, "--set duration=500ms")
     };
     worker("sleep 50; exit 3", "no").assert_exit_and_phrases(3, &["n2"]);
     worker("sleep 50; exit 3", "always").assert_exit_and_phrases(2, &["crash loop"]);
@@ -232,11 +233,16 @@ fn violated_bound_shrinks_to_the_fault_that_causes_it() {
     let tables = format!("{slow_disk}{stall}[check]\nbounds = ['write_max <= 200ms']\n");
     dir.sweep_mode("plain", BUILT_IN, &tables, "--set duration=800ms")
         .assert_exit_and_phrases(2, &["bounds"]);
-    let shrunk =
-        dir.run_wavetank("shrink test.toml --seed 0 --set duration=800ms --out small.toml");
-    let plan = std::fs::read_to_string(dir.0.join("small.toml")).expect(&shrunk.raw_text);
+    let shrunk = dir.run_wavetank("shrink test.toml --seed 0 --set duration=800ms");
+    let path = shrunk
+        .raw_text
+        .split_whitespace()
+        .skip_while(|word| *word != "--plan")
+        .nth(1)
+        .expect(&shrunk.raw_text);
+    let plan = std::fs::read_to_string(dir.0.join(path)).unwrap();
     assert!(plan.contains("disk_stall") && !plan.contains("disk_slow"), "{plan}");
-    dir.run_wavetank("run test.toml --plan small.toml")
+    dir.run_wavetank(&format!("run test.toml --plan {path}"))
         .assert_exit_and_phrases(2, &["against the bound"]);
 }
 
@@ -251,7 +257,11 @@ fn own_swarms_catch_the_three_failures_without_a_baseline() {
         ("swarm_endurance", "flush_interval=10ms", "calm_write_p50"),
         ("swarm_crowd", "group_commit=off", "calm_write_p50"),
         ("swarm_retention", "retention_check=1h", "disk_used_max"),
-        ("swarm_retention", "replica_lag_max=20ms", "unexplained_isr_shrinks"),
+        (
+            "swarm_retention",
+            "replica_lag_max=12ms replica_fetch_wait=5ms",
+            "unexplained_isr_shrinks",
+        ),
     ] {
         let runs =
             dir.run_json(&format!("sweep {swarm} --seeds 0..4 --format json --set {setting}"));
