@@ -238,6 +238,8 @@ pub(super) fn compare(
     let mut suspected = worse_at(SUSPECTED_LEVEL);
     suspected
         .retain(|it| it.ratio.ln().abs() >= SUSPECTED_RATIO_MIN.ln() && !regressions.contains(it));
+    // Two small samples of other seeds differ that much by their faults alone.
+    suspected.retain(|it| Badness::of(&values_of(it.metric), COUNT).pairs().is_some());
     // A sweep with fewer seeds has fewer values of every metric.
     let sizes =
         [0, 1].map(|side| all.iter().map(|(.., values)| values[side].len()).max().unwrap_or(0));
