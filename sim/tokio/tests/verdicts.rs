@@ -154,7 +154,7 @@ fn script_and_clients_can_be_mixed() {
 
 #[test]
 fn request_that_is_lost_without_a_fault_is_found() {
-    let expected = ["\"201\" has had no answer", "0/no-faults"];
+    let expected = ["\"201\" has had no reply", "also violated: returns_ok", "0/no-faults"];
     assert_fails(server(Bug::LostRequest).client(client), &expected);
 }
 
