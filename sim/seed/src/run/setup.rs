@@ -17,7 +17,7 @@ use crate::registry::{PropertyKind, Registry, did_you_mean};
 use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
 const SEEDS_PER_SOAK: u64 = 20;
-/// The last of the first 20 runs of a search that is a seed of its own, so that few runs are aimed at it.
+/// A soak is expensive to replay. This seed comes late in a search of 20 runs, so few runs are derived from it.
 const SOAK_SEED: u64 = 18;
 /// A soak changes the load. Before it, the ordinary load shows whether latency is back to normal.
 const RECOVERY_BEFORE_SOAK_NS: Time = 4_000_000_000;
