@@ -82,6 +82,25 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     ),
     ("goodput_ratio", "ratio", "goodput_end divided by goodput_calm."),
     (
+        "catch_up_max",
+        "ms",
+        "The longest time from the end of a fault until every member of a Raft group had applied \
+         what was committed by then. Present only in runs with the `converged` check.",
+    ),
+    (
+        "isr_rejoin_max",
+        "ms",
+        "The longest time from the end of a fault until a replica rejoined the ISR of a partition. \
+         Present only in runs with the `fully_replicated` check.",
+    ),
+    (
+        "consumer_lag_p50",
+        "ms",
+        "The median time from a leader's append of a batch until a consumer processed it, in the \
+         steady state. Present only in runs with the `consumers_keep_up` check.",
+    ),
+    ("consumer_lag_p99", "ms", "The 99th percentile of the time that consumer_lag_p50 measures."),
+    (
         "generations",
         "count",
         "How often a consumer group started a new generation with different members."

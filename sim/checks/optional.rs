@@ -65,7 +65,7 @@ pub(crate) mod partition_lease {
     }
 }
 
-/// The elections that a node was told to hold, for `degradation`.
+/// Elections that were requested, for `degradation`.
 #[cfg(feature = "raft")]
 pub(crate) mod leadership {
     pub(crate) use raft_driver::event::RaftEvent as Event;

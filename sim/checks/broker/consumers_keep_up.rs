@@ -11,13 +11,14 @@ use std::collections::{BTreeMap, VecDeque};
 use broker::PartitionId;
 use broker::event::{BrokerEvent, ConsumerEvent, GroupEvent, RecordEvent};
 use seed::Time;
-use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
+use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
 use crate::broker::consumers::{ConsumerTracker, Subscriber};
 use crate::common::entry::define_liveness_check;
+use crate::common::statistics::quantile_metrics;
 use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};
 
 const NAME: &str = "consumers_keep_up";
@@ -31,7 +32,7 @@ const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "in the steady state, every consumer and consumer group processes each record \
      within the time in parentheses, unless a member starts, stops or stalls meanwhile, or it is \
-     still gaining on an older backlog",
+     still gaining on an older backlog; measures consumer_lag_p50, consumer_lag_p99",
     |argument| {
         let limit = DelayLimit::parse(NAME, argument)?;
         Ok(Box::new(ConsumersKeepUp { limit, ..Default::default() }))
@@ -80,6 +81,8 @@ struct ConsumersKeepUp {
     consumers: ConsumerTracker,
     backlogs: BTreeMap<(Subscriber, PartitionId), Backlog>,
     checked_count: u64,
+    /// The time from the append of each batch until it was processed.
+    lags_ns: Vec<Time>,
 }
 
 impl ConsumersKeepUp {
@@ -104,6 +107,8 @@ impl ConsumersKeepUp {
         end: i64,
     ) {
         let backlog = self.backlogs.entry((subscriber, partition_id.clone())).or_default();
+        let processed = backlog.batches.iter().take_while(|(_, last)| *last < end);
+        self.lags_ns.extend(processed.map(|(appended_at, _)| now - appended_at));
         self.checked_count += backlog.advance(now, end) as u64;
     }
 
@@ -183,6 +188,10 @@ impl Check for ConsumersKeepUp {
             self.on_processed(observed.at, subscriber.clone(), place, offset + *count as i64);
         }
         Ok(())
+    }
+
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        quantile_metrics(&self.lags_ns, &[("consumer_lag_p50", 500), ("consumer_lag_p99", 990)])
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 
 use broker::PartitionId;
 use broker::event::BrokerEvent;
-use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
+use seed::Time;
+use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
@@ -18,12 +19,14 @@ use crate::broker::partition::{
     PerPartition, broker_id_of_host, format_broker_names, get_or_default, host_of_broker,
 };
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::metric;
 use crate::common::node::termination_cause;
+use crate::common::phase::last_fault_end_ns;
 use crate::common::steady_state::{SteadyState, is_any_node_damaged_and_down};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "after all faults are healed, every partition has a leader and all its replicas are in sync; \
-     in the steady state, no leader or ISR changes",
+     in the steady state, no leader or ISR changes; measures isr_rejoin_max",
     make_without_argument::<FullyReplicated>,
 );
 
@@ -41,6 +44,8 @@ struct Replication {
     newest_epoch: Option<i32>,
     /// The epochs before this one belong to deleted topics of the same name.
     first_epoch: i32,
+    /// The size of the newest ISR, even if its leader is down. It is 0 before the first.
+    isr_len: usize,
 }
 
 impl Replication {
@@ -65,10 +70,11 @@ impl Replication {
 struct FullyReplicated {
     steady_state: SteadyState,
     partitions: PerPartition<Replication>,
+    rejoin_max_ns: Time,
 }
 
 impl FullyReplicated {
-    fn record(&mut self, broker: i32, event: &BrokerEvent) {
+    fn record(&mut self, broker: i32, event: &BrokerEvent, view: &CheckView<'_>) {
         match event {
             BrokerEvent::LogOpened { place, .. } => {
                 get_or_default(&mut self.partitions, place).replicas.insert(broker);
@@ -79,6 +85,11 @@ impl FullyReplicated {
                 if partition.newest_epoch <= Some(*epoch) {
                     partition.newest_epoch = Some(*epoch);
                     partition.leader = Some(Leader { broker, epoch: *epoch, isr: isr.clone() });
+                    let has_grown = (1..isr.len()).contains(&partition.isr_len);
+                    partition.isr_len = isr.len();
+                    if let Some(since_ns) = last_fault_end_ns(view).filter(|_| has_grown) {
+                        self.rejoin_max_ns = self.rejoin_max_ns.max(view.now() - since_ns);
+                    }
                 }
             }
             BrokerEvent::LeaderEnds { place, epoch } => {
@@ -90,6 +101,7 @@ impl FullyReplicated {
                 if *epoch > partition.first_epoch {
                     partition.first_epoch = *epoch;
                     partition.replicas.clear();
+                    partition.isr_len = 0;
                 }
                 partition.replicas.remove(&broker);
                 partition.leader.take_if(|leader| leader.epoch < *epoch);
@@ -140,7 +152,7 @@ impl Check for FullyReplicated {
             let text = format!("replication is not stable: n{broker} {change}");
             self.steady_state.report(view, Some(observed.host), "unstable", text);
         }
-        self.record(broker, event);
+        self.record(broker, event, view);
         Ok(())
     }
 
@@ -158,6 +170,10 @@ impl Check for FullyReplicated {
     fn compared(&self, view: &CheckView<'_>) -> Option<u64> {
         let is_checked = !is_any_node_damaged_and_down(view);
         Some(if is_checked { self.existing_partitions().count() as u64 } else { 0 })
+    }
+
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        vec![metric::time("isr_rejoin_max", self.rejoin_max_ns)]
     }
 
     fn evidence(&self, view: &CheckView<'_>) -> CheckEvidence {

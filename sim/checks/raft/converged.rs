@@ -6,21 +6,28 @@
 //! The violation names the lagging nodes and their lag. A node that stays down also fails the
 //! check, unless it refused to serve from a damaged disk. Not checked: the contents of the state
 //! machines (see `state_machine_safety`), and whether clients get responses.
+//!
+//! It also measures how long members take to catch up after each fault. Clients do not notice that
+//! time, but a second fault within it may leave no quorum.
 
 use std::collections::BTreeMap;
 
 use raft_driver::event::RaftEvent;
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::Time;
+use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::metric;
 use crate::common::node::{node_name, termination_cause};
+use crate::common::phase::last_fault_end_ns;
 use crate::raft::configs::MembershipTracker;
 use crate::raft::group::format_group_suffix;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
-    "after all faults are healed, all members apply the same log up to the commit index",
+    "after all faults are healed, all members apply the same log up to the commit index; measures \
+     catch_up_max",
     make_without_argument::<ConvergedCheck>,
 );
 
@@ -32,15 +39,26 @@ struct GroupApplyProgress {
     commit_index: u64,
     applied_by_host: BTreeMap<usize, AppliedPosition>,
     membership: MembershipTracker,
+    /// The commit index when the last fault ended, until all members have applied it.
+    catch_up_index: Option<u64>,
 }
 
 /// The progress of each running node in each group.
 #[derive(Default)]
 struct ConvergedCheck {
     groups: BTreeMap<u32, GroupApplyProgress>,
+    /// `None` before the first fault, and during one.
+    fault_end_ns: Option<Time>,
+    catch_up_max_ns: Time,
 }
 
 impl GroupApplyProgress {
+    fn has_all_applied(&self, index: u64, nodes: impl Iterator<Item = usize>) -> bool {
+        let newest = self.membership.newest();
+        let mut members = nodes.filter(|host| newest.is_none_or(|it| it.is_member(*host)));
+        members.all(|host| self.applied_by_host.get(&host).is_some_and(|it| it.0 >= index))
+    }
+
     /// Describes why `nodes` have not converged, or returns `None` if they have.
     fn describe_nonconvergence(&self, nodes: impl Iterator<Item = usize>) -> Option<Finding> {
         let furthest =
@@ -93,6 +111,15 @@ impl ConvergedCheck {
         positions.filter(|(index, _)| *index > 0).count() as u64
     }
 
+    /// Not every fault has an event for its end, so this runs before the first event after it.
+    fn on_fault_boundary(&mut self, view: &CheckView<'_>) {
+        self.fault_end_ns = last_fault_end_ns(view);
+        for group in self.groups.values_mut() {
+            let is_behind = !group.has_all_applied(group.commit_index, serving_nodes(view));
+            group.catch_up_index = is_behind.then_some(group.commit_index);
+        }
+    }
+
     fn on_exit(&mut self, host: usize) {
         for group in self.groups.values_mut() {
             group.applied_by_host.remove(&host);
@@ -100,16 +127,29 @@ impl ConvergedCheck {
     }
 }
 
+fn serving_nodes<'a>(view: &'a CheckView<'_>) -> impl Iterator<Item = usize> + Clone + 'a {
+    (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host))
+}
+
 impl Check for ConvergedCheck {
     hears!(KernelEvent, RaftEvent; no Appended, AppendAcked);
     compares!(|check| check.count_applied_positions());
     violation_code!("not_converged");
 
-    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if termination_cause(observed).is_some() {
-            self.on_exit(observed.host);
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if self.fault_end_ns != last_fault_end_ns(view) {
+            self.on_fault_boundary(view);
         }
-        let Some(event) = observed.get::<RaftEvent>() else { return Ok(()) };
+        let Some(event) = observed.get::<RaftEvent>() else {
+            if termination_cause(observed).is_some() {
+                self.on_exit(observed.host);
+            }
+            return Ok(());
+        };
         if matches!(event, RaftEvent::ConfigChanged { .. }) {
             self.groups.entry(event.group()).or_default().membership.observe(observed, event);
             return Ok(());
@@ -125,14 +165,22 @@ impl Check for ConvergedCheck {
         group.commit_index = group.commit_index.max(committed);
         if let Some(applied) = applied {
             group.applied_by_host.insert(observed.host, applied);
+            if let Some(index) = group.catch_up_index
+                && let Some(since_ns) = self.fault_end_ns
+                && group.has_all_applied(index, serving_nodes(view))
+            {
+                group.catch_up_index = None;
+                self.catch_up_max_ns = self.catch_up_max_ns.max(view.now() - since_ns);
+            }
         }
         Ok(())
     }
 
-    awaits!(|check, view| {
-        let nodes = (0..view.node_count()).filter(|host| !view.has_refused_to_serve(*host));
-        check.describe_nonconvergence(nodes)
-    });
+    awaits!(|check, view| check.describe_nonconvergence(serving_nodes(view)));
+
+    fn measures(&self, _: &CheckView<'_>) -> Vec<Measure> {
+        vec![metric::time("catch_up_max", self.catch_up_max_ns)]
+    }
 }
 
 #[cfg(test)]
@@ -142,11 +190,7 @@ mod tests {
 
     fn group_progress(commit_index: u64, applied: &[AppliedPosition]) -> GroupApplyProgress {
         let applied_by_host = applied.iter().copied().enumerate().collect();
-        GroupApplyProgress {
-            commit_index,
-            applied_by_host,
-            membership: MembershipTracker::default(),
-        }
+        GroupApplyProgress { commit_index, applied_by_host, ..GroupApplyProgress::default() }
     }
 
     #[test]

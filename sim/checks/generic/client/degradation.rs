@@ -49,7 +49,7 @@ struct Degradation {
     log: OperationLog,
     operations: Operations,
     outages: OutageTracker,
-    /// When a node went down or came up, or was told to hand over its leadership, without a fault.
+    /// When a node went down or came up, or was asked to transfer its leadership, without a fault.
     upsets_ns: Vec<Time>,
     maintenance_pattern: Option<LinePattern>,
     isr_shrinks: in_sync_set::Shrinks,

@@ -23,7 +23,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// The first third is left out, because clients start and circuit breakers close in it. So is a
+    /// The first third is skipped, because clients start and circuit breakers close in it. So is a
     /// failure that no success of its stream follows: the client may be unable to start twice, or its
     /// host may have become a replica. Whether a service works at all is for `service_recovers` to say.
     pub fn of(operations: &[FinishedOperation]) -> Sample {

@@ -20,7 +20,7 @@ pub(super) struct Measured<'a> {
     pub metrics: &'a [Measure],
     pub registry: &'a Registry,
     pub at_ns: Time,
-    /// False if a shrunk plan has left out operations, or has shortened the load.
+    /// False if a shrunk plan has omitted operations, or has shortened the load.
     pub has_full_workload: bool,
 }
 

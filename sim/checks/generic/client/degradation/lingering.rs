@@ -1,4 +1,4 @@
-//! Finds outages that go on long after their fault has ended and the servers have started again.
+//! Finds outages that continue long after their fault has ended and the servers have started again.
 //!
 //! Only operations that were invoked after that count. One that was already waiting says more about its
 //! client's timeout than about the service.

@@ -47,12 +47,14 @@ const METRICS: &[(&str, Kind)] = &[
     ("no_ack_max", TIME), ("no_leader_total", TIME), ("lease_gap_total", TIME),
     ("outage_after_fault_max", Kind::Loss(200.0)), ("recovery_time", Kind::Loss(1.0)),
     ("snapshot_max", Kind::Loss(1.0)), ("thread_late_max", TIME),
+    ("catch_up_max", TIME), ("isr_rejoin_max", TIME), ("recovery_batches", Kind::Loss(10.0)),
+    ("consumer_lag_p50", Kind::Loss(0.1)), ("consumer_lag_p99", Kind::Loss(1.0)),
     ("reelections", COUNT), ("generations", COUNT), ("snapshots_installed", COUNT),
     ("failures", COUNT), ("unknowns", COUNT), ("records_failed", COUNT),
     ("open_files_max", Kind::Loss(10.0)), ("connections_max", Kind::Loss(10.0)),
     ("disk_used_max", Kind::Cost), ("wal_bytes_max", Kind::Cost), ("heap_max", Kind::Cost),
     ("written_bytes", Kind::Cost), ("device_syncs", Kind::Cost), ("frames", Kind::Cost),
-    ("frame_bytes", Kind::Cost),
+    ("frame_bytes", Kind::Cost), ("files_max", Kind::Cost), ("snapshots", Kind::Cost),
 ];
 
 pub(super) fn stored_metrics() -> impl Iterator<Item = &'static str> {
