@@ -64,7 +64,8 @@ host::settings! {
         /// The size to which values are padded. Without padding, a value has about 6 bytes.
         value_size: Size = "0B", "0B..64MiB";
         /// Whether each seed varies the load. `keys`, `deletes`, `value_size` and `within` are then
-        /// upper limits, and seeds add keys that are written only once, bursts and idle gaps.
+        /// upper limits, and seeds add keys that are written only once, bursts, idle gaps, and
+        /// clients that send at the same moments.
         swarm: bool = "off";
     }
 }
@@ -209,7 +210,7 @@ impl WorkloadRun for WirePutLoad {
                         connection.get(params.count + op, &key).await;
                     }
                 }
-                clock.sleep(step.pause).await;
+                clock.sleep(mix.align_pause(step.pause, clock.now().since(started_at))).await;
             }
         })
     }

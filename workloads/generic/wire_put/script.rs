@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use host::Rng;
-use host::unit::{DurationRange, Ratio};
+use host::unit::{DurationRange, Ratio, nanos};
 
 use super::WirePutParams;
 use crate::common::timing::sample_duration;
@@ -50,6 +50,9 @@ pub(super) struct Mix {
     think: DurationRange,
     /// A period, from the first put, in which no client sends anything.
     gap: Range<Duration>,
+    /// Whether all clients send at the same moments. Otherwise a fast server seldom has two requests
+    /// at once, and nothing exercises its locks or its group commit.
+    is_in_step: bool,
 }
 
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -76,6 +79,7 @@ impl Mix {
             mean_size_max: params.value_size.0,
             think: params.think,
             gap: Duration::ZERO..Duration::ZERO,
+            is_in_step: false,
         }
     }
 
@@ -104,6 +108,7 @@ impl Mix {
                 max: params.think.max * slowdown,
             },
             gap: gap_start..gap_start + gap_length,
+            is_in_step: pick(rng, &[false, true]),
         }
     }
 
@@ -119,6 +124,17 @@ impl Mix {
             think: DurationRange { min: pause / 2, max: pause * 3 / 2 },
             ..fixed
         }
+    }
+
+    /// How long a client pauses in place of `pause`. `elapsed` is the time since the first put.
+    pub fn align_pause(&self, pause: Duration, elapsed: Duration) -> Duration {
+        let interval = (self.think.min + self.think.max) / 2;
+        if !self.is_in_step || pause.is_zero() || interval.is_zero() {
+            return pause;
+        }
+        // Only a gap is longer than the longest pause.
+        let earliest = nanos(elapsed + pause.saturating_sub(self.think.max)) + 1;
+        Duration::from_nanos(earliest.next_multiple_of(nanos(interval))) - elapsed
     }
 
     fn sample_size(&self, rng: &mut Rng) -> u64 {
@@ -234,6 +250,17 @@ mod tests {
     fn no_seed_deletes_or_pads_unless_the_settings_allow_it() {
         let steps = (0..100).flat_map(|seed| steps_of_seed(&WirePutParams::default(), seed));
         assert!(steps.into_iter().all(|step| step.value_size == Some(0)));
+    }
+
+    #[test]
+    fn clients_in_step_wake_together_except_in_a_burst() {
+        let ms = Duration::from_millis;
+        let think = DurationRange { min: ms(10), max: ms(50) };
+        let mix = Mix { think, is_in_step: true, ..Mix::fixed(&WirePutParams::default()) };
+        let wakes_at = |elapsed, pause| ms(elapsed) + mix.align_pause(ms(pause), ms(elapsed));
+        assert_eq!([wakes_at(30, 10), wakes_at(31, 50), wakes_at(59, 20)], [ms(60); 3]);
+        assert_eq!(wakes_at(31, 0), ms(31));
+        assert_eq!(wakes_at(31, 1_000), ms(990), "a gap");
     }
 
     #[test]
