@@ -268,7 +268,8 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let sweep = Sweep::new(session, config)?;
     let reports = SweepOutputs {
         stdout_format: args.format,
-        prints_json_summary: false,
+        // Released programs expect only seeds, but the comparison with a baseline is in the summary.
+        prints_json_summary: baseline.is_some(),
         html_report,
         ci_reporter,
         baseline: baseline.filter(|_| !has_failed_probe),
