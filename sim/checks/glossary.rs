@@ -684,6 +684,11 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "Completed fsyncs of files on all hosts. Those of directories do not count."
     ),
     (
+        "file_written_bytes",
+        "bytes",
+        "Bytes written to files on all hosts, with or without an fsync."
+    ),
+    (
         "nodes_excused",
         "count",
         "How often a node exited and was restarted, either because of an error or panic that a \

@@ -30,7 +30,7 @@ const METRICS: &[&str] = &[
     "write_p99", "write_q1_mean", "write_q2_mean", "write_q3_mean", "write_q4_mean",
     "write_slowdown", "writes_cut_off", "writes_failed",
     "calm_read_p50", "calm_read_p99", "calm_timeouts", "calm_write_max", "calm_write_p50",
-    "calm_write_p99", "files_max", "outage_after_fault_max", "slowdowns",
+    "calm_write_p99", "file_written_bytes", "files_max", "outage_after_fault_max", "slowdowns",
 ];
 
 /// The workloads, checks and metrics that observe the roles which `leader_when` reads from a log.

@@ -258,6 +258,7 @@ fn collect_metrics(world: &World, history: &History) -> Vec<Measure> {
         ("frames", totals.packets_delivered, MetricUnit::Count, sees_network),
         ("frame_bytes", totals.packet_bytes, MetricUnit::Bytes, sees_network),
         ("device_syncs", totals.fsyncs, MetricUnit::Count, sees_files),
+        ("file_written_bytes", totals.written_file_bytes, MetricUnit::Bytes, sees_files),
         ("nodes_excused", totals.excused_node_failures, MetricUnit::Count, true),
         ("nodes_refused", totals.refusals_to_serve, MetricUnit::Count, true),
     ] {

@@ -15,6 +15,8 @@ pub(crate) struct RunTotals {
     pub packet_bytes: u64,
     /// Completed fsyncs of files.
     pub fsyncs: u64,
+    /// Bytes written to files, whether or not they reached the device.
+    pub written_file_bytes: u64,
     /// Nodes that failed because of a fault and were restarted.
     pub excused_node_failures: u64,
     /// Nodes that refused to serve from a damaged disk.
@@ -47,6 +49,10 @@ impl RunStats {
 
     pub(super) fn count_fsync(&mut self) {
         self.totals.fsyncs += 1;
+    }
+
+    pub(super) fn count_file_write(&mut self, bytes: u64) {
+        self.totals.written_file_bytes += bytes;
     }
 
     pub(super) fn record_lossy_power_loss(&mut self, now: Time) {

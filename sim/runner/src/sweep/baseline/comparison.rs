@@ -55,6 +55,7 @@ const METRICS: &[(&str, Kind)] = &[
     ("disk_used_max", Kind::Cost), ("wal_bytes_max", Kind::Cost), ("heap_max", Kind::Cost),
     ("written_bytes", Kind::Cost), ("device_syncs", Kind::Cost), ("frames", Kind::Cost),
     ("frame_bytes", Kind::Cost), ("files_max", Kind::Cost), ("snapshots", Kind::Cost),
+    ("file_written_bytes", Kind::Cost),
 ];
 
 pub(super) fn stored_metrics() -> impl Iterator<Item = &'static str> {

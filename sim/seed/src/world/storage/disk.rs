@@ -254,6 +254,7 @@ impl HostDisk {
         self.report_usage(env);
         self.cached_files.insert(file);
         *self.bytes_written_by_class.entry(class.0).or_default() += bytes;
+        env.stats.count_file_write(bytes);
         self.dirty_pages.wrote(env.now(), file, bytes);
         self.arm_writeback(env);
         self.dirty_pages.bytes_over_limit().is_some()
