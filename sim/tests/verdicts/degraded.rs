@@ -246,6 +246,23 @@ fn violated_bound_shrinks_to_the_fault_that_causes_it() {
         .assert_exit_and_phrases(2, &["against the bound"]);
 }
 
+#[test]
+#[ignore = "slow tier"]
+fn storm_has_the_comparison_with_its_baseline_in_json() {
+    let dir = project("storm_baseline");
+    let summary = |options: &str| {
+        let lines = dir.run_json(&format!(
+            "storm --speaks http --port 8080 --duration 1s --seeds 20..50 --format json \
+             --baseline main.jsonl {options} -- ./service plain"
+        ));
+        lines.last().unwrap()["summary"].clone()
+    };
+    assert_eq!(summary("--remember")["exit"], 0);
+    let slower = summary("--set profile.link_latency=2ms");
+    let regressions = slower["baseline"]["regressions"].as_array().unwrap();
+    assert!(regressions.iter().any(|it| it["metric"] == "write_p50"), "{slower}");
+}
+
 /// A setting stands in for each regression of the code.
 #[test]
 #[ignore = "slow tier"]
@@ -256,6 +273,11 @@ fn own_swarms_catch_the_three_failures_without_a_baseline() {
         ("swarm_endurance", "snapshot_every=100000", "wal_bytes_max"),
         ("swarm_endurance", "flush_interval=10ms", "calm_write_p50"),
         ("swarm_crowd", "group_commit=off", "calm_write_p50"),
+        ("swarm_zones", "reads=index", "read_p50"),
+        ("swarm_bulk", "snapshot_every=10", "written_bytes"),
+        ("swarm_bulk", "profile.link_bandwidth=25MB/s", "catch_up_max"),
+        ("swarm_backlog", "discovery_interval=2s", "isr_rejoin_max"),
+        ("swarm_backlog", "workload.1.min_bytes=20KB", "consumer_lag_p50"),
         ("swarm_retention", "retention_check=1h", "disk_used_max"),
         (
             "swarm_retention",

@@ -243,7 +243,7 @@ mod tests {
         let mut rng = Rng::from_key([seed; 32]);
         let mix = Mix::sample(params, Duration::from_secs(5), &mut rng);
         let mut script = Script::default();
-        (0..400).map(|_| script.next(&mix, Duration::ZERO, &mut rng)).collect()
+        (0..1_000).map(|_| script.next(&mix, Duration::ZERO, &mut rng)).collect()
     }
 
     #[test]
