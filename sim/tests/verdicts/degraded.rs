@@ -258,7 +258,7 @@ fn storm_has_the_comparison_with_its_baseline_in_json() {
         lines.last().unwrap()["summary"].clone()
     };
     assert_eq!(summary("--remember")["exit"], 0);
-    let slower = summary("--set profile.link_latency=2ms");
+    let slower = summary("--set profile.link_latency=2ms..3ms");
     let regressions = slower["baseline"]["regressions"].as_array().unwrap();
     assert!(regressions.iter().any(|it| it["metric"] == "write_p50"), "{slower}");
 }
