@@ -85,13 +85,14 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "catch_up_max",
         "ms",
         "The longest time from the end of a fault until every member of a Raft group had applied \
-         what was committed by then. Present only in runs with the `converged` check.",
+         what was committed by then, or until the next fault. Time under any fault does not count. \
+         Present only in runs with the `converged` check.",
     ),
     (
         "isr_rejoin_max",
         "ms",
-        "The longest time from the end of a fault until a replica rejoined the ISR of a partition. \
-         Present only in runs with the `fully_replicated` check.",
+        "The longest time for which the ISR of a partition lacked a replica that later rejoined it. \
+         Time under any fault does not count. Present only in runs with the `fully_replicated` check.",
     ),
     (
         "consumer_lag_p50",
@@ -686,7 +687,7 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
     (
         "file_written_bytes",
         "bytes",
-        "Bytes written to files on all hosts, with or without an fsync."
+        "Bytes written to files on the disks of all hosts, with or without an fsync."
     ),
     (
         "nodes_excused",

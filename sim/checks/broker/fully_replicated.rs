@@ -19,9 +19,9 @@ use crate::broker::partition::{
     PerPartition, broker_id_of_host, format_broker_names, get_or_default, host_of_broker,
 };
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::fault_free::longest_fault_free_ns;
 use crate::common::metric;
 use crate::common::node::termination_cause;
-use crate::common::phase::last_fault_end_ns;
 use crate::common::steady_state::{SteadyState, is_any_node_damaged_and_down};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
@@ -44,8 +44,8 @@ struct Replication {
     newest_epoch: Option<i32>,
     /// The epochs before this one belong to deleted topics of the same name.
     first_epoch: i32,
-    /// The size of the newest ISR, even if its leader is down. It is 0 before the first.
-    isr_len: usize,
+    /// Since when the newest ISR has lacked a replica, even if its leader is down.
+    short_since_ns: Option<Time>,
 }
 
 impl Replication {
@@ -77,7 +77,12 @@ impl FullyReplicated {
     fn record(&mut self, broker: i32, event: &BrokerEvent, view: &CheckView<'_>) {
         match event {
             BrokerEvent::LogOpened { place, .. } => {
-                get_or_default(&mut self.partitions, place).replicas.insert(broker);
+                let partition = get_or_default(&mut self.partitions, place);
+                partition.replicas.insert(broker);
+                // A partition that was created while this broker was down.
+                if partition.leader.as_ref().is_some_and(|leader| !leader.isr.contains(&broker)) {
+                    partition.short_since_ns.get_or_insert(view.now());
+                }
             }
             BrokerEvent::LeaderBegins { place, epoch, isr, .. }
             | BrokerEvent::IsrChanged { place, epoch, isr, .. } => {
@@ -85,10 +90,11 @@ impl FullyReplicated {
                 if partition.newest_epoch <= Some(*epoch) {
                     partition.newest_epoch = Some(*epoch);
                     partition.leader = Some(Leader { broker, epoch: *epoch, isr: isr.clone() });
-                    let has_grown = (1..isr.len()).contains(&partition.isr_len);
-                    partition.isr_len = isr.len();
-                    if let Some(since_ns) = last_fault_end_ns(view).filter(|_| has_grown) {
-                        self.rejoin_max_ns = self.rejoin_max_ns.max(view.now() - since_ns);
+                    if partition.replicas.iter().any(|replica| !isr.contains(replica)) {
+                        partition.short_since_ns.get_or_insert(view.now());
+                    } else if let Some(since_ns) = partition.short_since_ns.take() {
+                        self.rejoin_max_ns =
+                            self.rejoin_max_ns.max(longest_fault_free_ns(since_ns, view));
                     }
                 }
             }
@@ -101,7 +107,7 @@ impl FullyReplicated {
                 if *epoch > partition.first_epoch {
                     partition.first_epoch = *epoch;
                     partition.replicas.clear();
-                    partition.isr_len = 0;
+                    partition.short_since_ns = None;
                 }
                 partition.replicas.remove(&broker);
                 partition.leader.take_if(|leader| leader.epoch < *epoch);

@@ -5,6 +5,8 @@ pub(crate) mod counter;
 pub(crate) mod cut_off;
 pub(crate) mod entry;
 pub(crate) mod evidence;
+#[cfg(feature = "raft")]
+pub(crate) mod fault_free;
 #[cfg(feature = "elections")]
 mod if_heard;
 pub(crate) mod masking;

@@ -13,9 +13,3 @@ pub(crate) fn ends_load(observed: &ObservedEvent<'_>, view: &CheckView<'_>) -> b
     let is_boundary = starts_phase(observed, "heal") || starts_phase(observed, "settle");
     is_boundary && view.phase_times().load_ended.is_some()
 }
-
-/// When the last fault ended. `None` before the first, and while one is active.
-#[cfg(feature = "raft")]
-pub(crate) fn last_fault_end_ns(view: &CheckView<'_>) -> Option<seed::Time> {
-    view.fault_periods().last().map(|period| period.end).filter(|end| *end != seed::Time::MAX)
-}

@@ -19,9 +19,9 @@ use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_liveness_check, make_without_argument};
+use crate::common::fault_free::{last_fault_end_ns, longest_fault_free_ns};
 use crate::common::metric;
 use crate::common::node::{node_name, termination_cause};
-use crate::common::phase::last_fault_end_ns;
 use crate::raft::configs::MembershipTracker;
 use crate::raft::group::format_group_suffix;
 
@@ -113,8 +113,15 @@ impl ConvergedCheck {
 
     /// Not every fault has an event for its end, so this runs before the first event after it.
     fn on_fault_boundary(&mut self, view: &CheckView<'_>) {
-        self.fault_end_ns = last_fault_end_ns(view);
+        let previous_end_ns = std::mem::replace(&mut self.fault_end_ns, last_fault_end_ns(view));
         for group in self.groups.values_mut() {
+            // Otherwise a member that is still behind at the next fault would not count at all.
+            if let Some((index, since_ns)) = group.catch_up_index.zip(previous_end_ns)
+                && !group.has_all_applied(index, serving_nodes(view))
+            {
+                self.catch_up_max_ns =
+                    self.catch_up_max_ns.max(longest_fault_free_ns(since_ns, view));
+            }
             let is_behind = !group.has_all_applied(group.commit_index, serving_nodes(view));
             group.catch_up_index = is_behind.then_some(group.commit_index);
         }
