@@ -5,7 +5,7 @@
 //!
 //! The arguments become a scenario, which is saved and then searched like any other. The text output
 //! ends with the report of the first failing seed or, if nothing was tested, with the notes of such a
-//! seed. The JSON output has a line for each seed and no summary.
+//! seed. The JSON output has a line for each seed, and a summary only with a baseline.
 
 use std::ops::Range;
 use std::path::PathBuf;

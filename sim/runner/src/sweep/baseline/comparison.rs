@@ -28,12 +28,17 @@ enum Kind {
     Rate,
     /// It is often zero, so it is compared after adding this much.
     Loss(f64),
-    /// More work done would raise it too, so it must also rise for each acknowledged operation.
-    Cost,
+    /// More work done would raise it too, so it must also rise for each acknowledged operation. It is
+    /// compared after adding this much, so that one more small file or message is no regression.
+    Cost(f64),
 }
 
 const TIME: Kind = Kind::Loss(20.0);
 const COUNT: Kind = Kind::Loss(1.0);
+const ITEMS: Kind = Kind::Cost(20.0);
+const BYTES: Kind = Kind::Cost(4_096.0);
+/// Bytes that come in whole blocks.
+const BLOCKS: Kind = Kind::Cost(16.0 * 4_096.0);
 
 /// Other metrics count what is neither good nor bad, or repeat one of these.
 #[rustfmt::skip]
@@ -52,10 +57,9 @@ const METRICS: &[(&str, Kind)] = &[
     ("reelections", COUNT), ("generations", COUNT), ("snapshots_installed", COUNT),
     ("failures", COUNT), ("unknowns", COUNT), ("records_failed", COUNT),
     ("open_files_max", Kind::Loss(10.0)), ("connections_max", Kind::Loss(10.0)),
-    ("disk_used_max", Kind::Cost), ("wal_bytes_max", Kind::Cost), ("heap_max", Kind::Cost),
-    ("written_bytes", Kind::Cost), ("device_syncs", Kind::Cost), ("frames", Kind::Cost),
-    ("frame_bytes", Kind::Cost), ("files_max", Kind::Cost), ("snapshots", Kind::Cost),
-    ("file_written_bytes", Kind::Cost),
+    ("disk_used_max", BLOCKS), ("written_bytes", BLOCKS), ("file_written_bytes", BYTES),
+    ("wal_bytes_max", BYTES), ("heap_max", BYTES), ("frame_bytes", BYTES),
+    ("device_syncs", ITEMS), ("frames", ITEMS), ("files_max", ITEMS), ("snapshots", Kind::Cost(1.0)),
 ];
 
 pub(super) fn stored_metrics() -> impl Iterator<Item = &'static str> {
@@ -120,8 +124,7 @@ impl Badness {
         let badness = |value: f64| match kind {
             Kind::Latency(_) => value.max(1e-6).ln(),
             Kind::Rate => -(value + 1e-3).ln(),
-            Kind::Loss(offset) => (value + offset).ln(),
-            Kind::Cost => (value + 1.0).ln(),
+            Kind::Loss(offset) | Kind::Cost(offset) => (value + offset).ln(),
         };
         Badness(
             values
@@ -182,7 +185,7 @@ fn regression(
         }
         None => (median_of(after)?.0, median_of(before)?.1),
     };
-    if matches!(kind, Kind::Cost) && !is_worse(badness.per_acknowledgement(acks).shift()) {
+    if matches!(kind, Kind::Cost(_)) && !is_worse(badness.per_acknowledgement(acks).shift()) {
         return None;
     }
     let ratio = |log: f64| if matches!(kind, Kind::Rate) { (-log).exp() } else { log.exp() };
@@ -191,7 +194,7 @@ fn regression(
     let explained_by = match kind {
         Kind::Latency(operations) => Some(operations),
         Kind::Rate => Some(TypicalWrites),
-        Kind::Loss(_) | Kind::Cost => None,
+        Kind::Loss(_) | Kind::Cost(_) => None,
     };
     Some(Regression {
         metric,
@@ -318,6 +321,21 @@ mod tests {
             .is_empty()
         );
         assert_eq!(worse(0..50, &[("acks", 1.0), ("frames", 2.0)]), ["frames"]);
+    }
+
+    #[test]
+    fn one_more_small_file_is_no_regression() {
+        let with_files = |count: f64| {
+            let mut side = baseline(0..30, &[]);
+            for (name, each) in
+                [("files_max", 1.0), ("disk_used_max", 4_096.0), ("file_written_bytes", 40.0)]
+            {
+                side.metrics.insert(name.into(), (0..30).map(|it| (it, count * each)).collect());
+            }
+            side
+        };
+        assert_eq!(compare(&with_files(3.0), &with_files(4.0), 1).regressions, []);
+        assert_eq!(compare(&with_files(3.0), &with_files(40.0), 1).regressions.len(), 3);
     }
 
     #[test]
