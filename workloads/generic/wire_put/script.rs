@@ -128,13 +128,15 @@ impl Mix {
 
     /// How long a client pauses in place of `pause`. `elapsed` is the time since the first put.
     pub fn align_pause(&self, pause: Duration, elapsed: Duration) -> Duration {
-        let interval = (self.think.min + self.think.max) / 2;
-        if !self.is_in_step || pause.is_zero() || interval.is_zero() {
+        let interval = nanos(self.think.max - self.think.min) / 2;
+        if !self.is_in_step || pause.is_zero() || interval == 0 {
             return pause;
         }
-        // Only a gap is longer than the longest pause.
-        let earliest = nanos(elapsed + pause.saturating_sub(self.think.max)) + 1;
-        Duration::from_nanos(earliest.next_multiple_of(nanos(interval))) - elapsed
+        // A random time that is rounded to the nearest tick keeps its mean. Waiting for the next tick
+        // would halve the throughput of a server that became slightly slower than the interval.
+        let is_gap = pause > self.think.max;
+        let earliest = nanos(elapsed + pause).saturating_sub(if is_gap { 0 } else { interval / 2 });
+        Duration::from_nanos(earliest.max(nanos(elapsed)).next_multiple_of(interval)) - elapsed
     }
 
     fn sample_size(&self, rng: &mut Rng) -> u64 {
@@ -258,9 +260,13 @@ mod tests {
         let think = DurationRange { min: ms(10), max: ms(50) };
         let mix = Mix { think, is_in_step: true, ..Mix::fixed(&WirePutParams::default()) };
         let wakes_at = |elapsed, pause| ms(elapsed) + mix.align_pause(ms(pause), ms(elapsed));
-        assert_eq!([wakes_at(30, 10), wakes_at(31, 50), wakes_at(59, 20)], [ms(60); 3]);
+        assert_eq!([wakes_at(30, 21), wakes_at(19, 50), wakes_at(49, 11)], [ms(60); 3]);
         assert_eq!(wakes_at(31, 0), ms(31));
-        assert_eq!(wakes_at(31, 1_000), ms(990), "a gap");
+        assert_eq!(wakes_at(31, 1_000), ms(1_040), "a gap");
+        for elapsed in [19, 20, 29, 31] {
+            let total: Duration = (10..50).map(|it| wakes_at(elapsed, it) - ms(elapsed)).sum();
+            assert_eq!(total, ms(29 * 40), "the mean pause does not depend on the latency");
+        }
     }
 
     #[test]
