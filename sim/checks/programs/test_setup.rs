@@ -5,6 +5,7 @@
 //! `run --keep-history`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use events::{AssertionEvent, HistoryEvent, ProgramEvent, Request, SanitizerEvent};
 use host::program::ReadinessEvent;
@@ -72,7 +73,7 @@ struct SetupMistakeDetector {
     is_reading_back_by_client: BTreeMap<usize, bool>,
     /// Whether the clients are those that test recovery. Their failures are not mistakes.
     is_probing: bool,
-    has_served_new_client: bool,
+    new_client_served_ns: Option<Time>,
     write_attempts: AttemptCounts,
     read_attempts: AttemptCounts,
     read_back_op_count: u64,
@@ -238,7 +239,11 @@ impl SetupMistakeDetector {
         let has_ended = view.phase_times().load_ended.is_some();
         match decisive {
             Some(attempts) => attempts.succeeded == 0,
-            None if self.load_command_attempts.succeeded > 0 || self.has_served_new_client => false,
+            None if self.load_command_attempts.succeeded > 0
+                || self.new_client_served_ns.is_some() =>
+            {
+                false
+            }
             None if self.operation_count() == 0
                 && self.read_back_command_attempts.succeeded > 0 =>
             {
@@ -277,6 +282,13 @@ impl SetupMistakeDetector {
             causes.extend(
                 server.map(|(index, host)| describe_listeners(view.host_name(index), host)),
             );
+            causes.extend(self.new_client_served_ns.map(|at_ns| {
+                let boot_s = Duration::from_nanos(at_ns).as_secs() + 1;
+                format!(
+                    "new clients were served after the load, so the server may be slow to start: \
+                     `--set boot={boot_s}s` waits for it"
+                )
+            }));
         }
         let mut text = format!("no client succeeded, even without faults: {}", causes.join("; "));
         let quoted = [
@@ -358,7 +370,7 @@ impl Check for SetupMistakeDetector {
         {
             self.is_out_of_scope = true;
         } else if let Some(ServiceEvent::Served) = observed.get() {
-            self.has_served_new_client = true;
+            self.new_client_served_ns.get_or_insert(observed.at);
         } else if let Some(ReadinessEvent::SetupFailed { why }) = observed.get() {
             self.setup_failure.get_or_insert((observed.host, why.clone()));
         } else if let Some(event) = observed.get() {

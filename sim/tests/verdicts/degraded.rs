@@ -263,6 +263,45 @@ fn storm_has_the_comparison_with_its_baseline_in_json() {
     assert!(regressions.iter().any(|it| it["metric"] == "write_p50"), "{slower}");
 }
 
+#[test]
+#[ignore = "slow tier"]
+fn storm_of_a_server_that_starts_after_the_load_names_the_setting_that_waits() {
+    let dir = project("late");
+    let storm = |options: &str| {
+        dir.run_wavetank(&format!(
+            "storm --speaks http --port 8080 --seeds 0..4 {options} -- ./service late"
+        ))
+    };
+    let output = storm("--set settle=30s");
+    output.assert_exit_and_phrases(6, &["slow to start", "`--set boot=26s`"]);
+    assert_quiet_pass(&storm("--set boot=26s"));
+}
+
+#[test]
+fn bytes_written_to_files_count_without_an_fsync() {
+    let dir = project("written");
+    let workload = BUILT_IN.replace("100000", "10\nclients = 1\nvalue_size = '1KB'");
+    let written = |mode| {
+        dir.sweep_mode(mode, &workload, "[check]\nalways = []\n", "");
+        dir.run_json("run test.toml --format json")[0]["measures"]["file_written_bytes"].clone()
+    };
+    assert_eq!([written("plain"), written("journal")], [10_000.0, 20_000.0]);
+}
+
+/// The next fault comes 10 ms after a follower has restarted, and lasts until the heal.
+#[test]
+#[ignore = "slow tier"]
+fn lag_of_a_replica_counts_until_the_next_fault() {
+    let dir = TestDir::new("degraded_lag");
+    for (swarm, metric) in [("swarm_bulk", "catch_up_max"), ("swarm_backlog", "isr_rejoin_max")] {
+        let faults = "[[fault]]\nkind = 'crash'\non = 'follower'\nwhen = '500ms'\nlasts = '2s'\n\
+                      chance = '100%'\n[[fault]]\nkind = 'clock_drift'\nwhen = '2510ms'\n";
+        dir.write_file("test.toml", &format!("title = 'test'\nlike = '{swarm}'\n{faults}"));
+        let run = &dir.run_json("run test.toml --format json --set duration=6s")[0];
+        assert_eq!(run["measures"][metric], 10.0, "{run}");
+    }
+}
+
 /// A setting stands in for each regression of the code.
 #[test]
 #[ignore = "slow tier"]
