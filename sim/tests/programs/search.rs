@@ -274,7 +274,7 @@ fn unreadable_last_key_is_a_loss_and_no_outage() {
 #[ignore = "slow tier"]
 fn failed_probe_is_never_excused_and_keeps_the_known_failures() {
     let dir = project("known_probe", "none");
-    storm(&dir, "--calm --seed 0 --known known --remember", "no_fsync")
+    storm(&dir, "--calm --seeds 0..4 --known known --remember", "no_fsync")
         .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
     let read_known = || fs::read_to_string(dir.0.join("known")).unwrap();
     let known = read_known();
