@@ -18,6 +18,6 @@ pub use corruption::reports_corruption;
 pub use history::{HistoryEvent, Request};
 pub use log::{LogLine, LogSink, LogSource};
 pub use names::{signal_name, syscall_name};
-pub use program::{PartialLineEvent, ProgramEvent, SanitizerEvent};
+pub use program::{ComputationEvent, PartialLineEvent, ProgramEvent, SanitizerEvent};
 pub use reply::{ReplyEvent, ReplyMonitor, ServerProblem};
 pub use role::RoleEvent;

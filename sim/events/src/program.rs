@@ -129,3 +129,22 @@ host::events! {
         } => Fine, "completes a line";
     }
 }
+
+host::events! {
+    /// Computation that takes virtual time.
+    #[non_exhaustive]
+    pub enum ComputationEvent: "program" {
+        /// A thread begins a long computation.
+        Begins = "computes" {
+            /// The thread's name.
+            thread: String,
+            /// The CPU time that it needs, in milliseconds.
+            ms: u64,
+        } => Story, "the thread `{thread}` computes for {ms} ms";
+    }
+    impl {
+        fn warns(&self) -> bool {
+            true
+        }
+    }
+}

@@ -415,6 +415,11 @@ pub trait Backend: Send + Sync + 'static {
     fn name_service(&self) -> Option<&dyn crate::internal::services::NameService> {
         None
     }
+    /// `None` on a real machine, and on the host of a client, whose computation is not under test.
+    #[doc(hidden)]
+    fn computation(&self) -> Option<&dyn crate::internal::computation::ComputationService> {
+        None
+    }
     /// Whether the run waits for this host to report that it is ready.
     #[doc(hidden)]
     fn is_readiness_awaited(&self) -> bool {

@@ -2,6 +2,7 @@
 //! change in any version.
 
 pub mod causes;
+pub mod computation;
 pub mod invariants;
 pub mod minimise;
 pub mod nagle;
@@ -13,8 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Host;
-use crate::doc::TomlDoc;
+use crate::doc::{SettingsReader, TomlDoc};
 pub use crate::note::Refusal;
+use crate::settings::{SettingField, Settings};
 use crate::text::is_plain_word;
 
 /// What precedes a line of a program's output in the text of its `printed` event.
@@ -156,6 +158,19 @@ pub fn is_set_by_flag(place: &str) -> bool {
 /// before the split, so all of the word must be in single quotes; shlex changes quotes within a word.
 pub fn quote_in_setting(word: &str) -> String {
     if is_plain_word(word) { word.into() } else { format!("'{}'", word.replace('\'', "'\\''")) }
+}
+
+/// Reads the `fields` of `S` that `section` sets. The others are not listed among the effective values.
+pub fn read_if_present<S: Settings>(
+    reader: &mut SettingsReader<'_>,
+    section: &str,
+    suffix: &str,
+    mut fields: Vec<SettingField>,
+) -> S {
+    fields.iter_mut().for_each(|field| field.default = "");
+    let mut settings = S::default();
+    reader.read_fields(section, suffix, &fields, &mut |name, text| settings.set(name, text));
+    settings
 }
 
 /// Adds the empty table `path` to `doc`.

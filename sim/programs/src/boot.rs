@@ -1,7 +1,7 @@
 //! Runs a host's processes for one boot, in one task of the host.
 //!
-//! Virtual time does not advance while a thread computes. Instead, syscalls are charged in batches
-//! at the profile's `system_calls` cost. When a crash or power loss drops the task, the processes
+//! Virtual time does not advance while a thread runs. Instead, syscalls are charged in batches at the
+//! profile's `system_calls` cost, and perhaps the `computation` between them. When a crash or power loss drops the task, the processes
 //! are killed immediately, without unwinding or flushing.
 
 use std::io;

@@ -13,6 +13,7 @@
 //! | `tracer` | controls the real processes |
 //! | `quota` | limits their memory, number and output |
 //! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
+//! | `computation` | charges the CPU time of threads, or warns that it is ignored |
 //! | `syscall` | the table of syscalls, and their handlers |
 //! | `process`, `fd`, `vfs`, `net` | processes and signals, descriptors, files, sockets |
 //! | `abi` | Linux's numbers and structs as types |
@@ -56,6 +57,7 @@ mod abi;
 mod assertions;
 mod boot;
 mod companions;
+mod computation;
 mod context;
 mod debug;
 mod fd;

@@ -11,6 +11,7 @@ use host::{Host, LinePattern, Mono, Rng};
 
 use crate::Program;
 use crate::abi::{Pid, Signal};
+use crate::computation::HostComputation;
 use crate::debug::Debugger;
 use crate::launch::Launch;
 use crate::net::Network;
@@ -36,6 +37,7 @@ pub struct Machine {
     pub tasks: Rc<Tasks>,
     pub scheduler: Scheduler,
     pub watchdog: Watchdog,
+    pub computation: HostComputation,
     pub quota: Quota,
     pub usage: UsageReporter,
     /// Chooses the instruction at which a thread is held.
@@ -80,8 +82,11 @@ impl Machine {
     ) -> io::Result<Machine> {
         let program = launch.with_simulated_paths(launch.program.clone());
         let installation = Installation::of(&host);
+        let computation = HostComputation::new(&host, launch);
+        let clock_rng = host.rng("clock reads", program.run);
         Ok(Machine {
-            shared_pages: SharedPages::new(host.rng("clock reads", program.run))?,
+            shared_pages: SharedPages::new(clock_rng, computation.is_charged())?,
+            computation,
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),

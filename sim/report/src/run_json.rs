@@ -23,6 +23,8 @@ pub struct JsonExtras<'a> {
     pub with_why: bool,
     /// What `--why` has found for a failure.
     pub cause: Option<&'a CauseSearchResult>,
+    /// The file with the run's measured costs.
+    pub costs: Option<&'a std::path::Path>,
 }
 
 #[derive(Serialize)]
@@ -88,6 +90,8 @@ pub fn render_json(
         #[serde(skip_serializing_if = "Option::is_none")]
         replay: Option<&'a ReplayComparison>,
         #[serde(skip_serializing_if = "Option::is_none")]
+        costs: Option<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
         series: Option<SeriesJson<'a>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         why: Option<WhyJson<'a>>,
@@ -101,6 +105,7 @@ pub fn render_json(
         result,
         origin: provenance,
         replay,
+        costs: extras.costs.map(kernel::files::relative_to_cwd),
         series: extras.with_series.then(|| SeriesJson::of(series)),
         why: why.map(|breakdown| WhyJson {
             operations: &breakdown.operations,

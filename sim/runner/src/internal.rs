@@ -19,6 +19,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 pub use crate::builder::{Table, Value};
+pub use crate::costs::{save_costs_in, save_costs_of_run};
 pub use crate::default_faults::{CLIENT_START_DELAY, default_faults, fault_during_load};
 use crate::error::Error;
 pub use crate::external_programs::has_images;

@@ -30,6 +30,7 @@ pub mod claims;
 #[cfg(feature = "full")]
 #[cfg(not(without_compat))]
 mod compat;
+mod costs;
 mod default_faults;
 pub mod error;
 mod external_programs;

@@ -562,8 +562,11 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
     let table = format!("{key}.");
     let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
     // A bare `weight` may be an unset key of the user's node.
-    let optional = seed::internal::optional_key_names()
-        .find(|k| k == key || (k.ends_with(&suffixes[0]) && !k.starts_with("ci.")));
+    let optional = seed::internal::optional_key_names().find(|k| {
+        let has_suffix = suffixes.iter().any(|suffix| k.ends_with(suffix));
+        let is_constant = key == "value" && k.starts_with("profile.");
+        k == key || *k == constant || (has_suffix && !is_constant && !k.starts_with("ci."))
+    });
     match matching.as_slice() {
         [] if let Some(optional) = optional => Ok(optional),
         [one] => Ok((**one).to_string()),

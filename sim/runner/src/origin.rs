@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use seed::scenario::Scenario;
 use serde::Serialize;
 
+use crate::costs::COSTS_KEY;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::files::write_atomically;
@@ -47,8 +48,8 @@ pub(crate) fn build_id(hashes: &str) -> String {
 impl RunProvenance {
     /// Returns the origin of a run of `scenario` by this executable.
     pub fn current(scenario: &Scenario) -> RunProvenance {
-        // An aim is part of the seed.
-        let values = scenario_digest(scenario, |key| key != "aim");
+        // An aim and the measured costs are part of the seed.
+        let values = scenario_digest(scenario, |key| key != "aim" && key != COSTS_KEY);
         let version = env!("CARGO_PKG_VERSION").to_string();
         let programs = external_programs_hash(scenario).unwrap_or_default();
         let build =

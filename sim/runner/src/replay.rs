@@ -11,6 +11,7 @@ use seed::scenario::Scenario;
 use serde::Serialize;
 
 use crate::changes::RunOverrides;
+use crate::costs::COSTS_KEY;
 use crate::error::Error;
 use crate::files::{relative_to_cwd, write_atomically};
 use crate::origin::RunProvenance;
@@ -43,11 +44,13 @@ fn build_expect_table(
     kind: &Kind,
     digest: &str,
 ) -> Result<ExpectedOutcome, Error> {
+    // A plan tests later versions of a program too, so it must not keep the costs of this one.
+    let settings = overrides.settings.iter().filter(|(key, _)| key != COSTS_KEY);
     Ok(ExpectedOutcome {
         check: kind.check.clone(),
         class: kind.class.word().to_string(),
         plants: overrides.injected_bugs.clone(),
-        sets: overrides.settings.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        sets: settings.map(|(key, value)| format!("{key}={value}")).collect(),
         mute: overrides.muted_checks.clone(),
         weave: overrides.interleaving,
         digest: digest.to_string(),

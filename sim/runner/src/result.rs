@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use host::internal::computation::COMPUTATION_WORK;
 use seed::evidence::{
     CheckEvidence, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
 };
@@ -72,6 +73,9 @@ pub struct SeedResult {
     #[doc(hidden)]
     #[serde(rename = "replay_seed", skip_serializing_if = "Option::is_none")]
     pub aimed: Option<AimedRun>,
+    /// The text of the run's costs file, on its way from a worker to the sweep. It is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) measured_costs: Option<String>,
 }
 
 /// The evidence and bookkeeping of a seed that ran.
@@ -319,6 +323,7 @@ impl SeedResult {
             branched: None,
             branch: None,
             aimed: None,
+            measured_costs: None,
         }
     }
 
@@ -356,9 +361,14 @@ impl SeedResult {
         notes.filter(move |note| note.kind == kind.as_str()).map(|note| &*note.text)
     }
 
+    /// Whether the result depends on measured costs, besides its seed.
+    pub(crate) fn has_charged_computation(&self) -> bool {
+        self.details.iter().flat_map(|it| &it.charged).any(|kind| kind == COMPUTATION_WORK)
+    }
+
     /// The part of the result that the seed determines.
     pub(crate) fn without_notes(&self) -> SeedResult {
-        let mut result = self.clone();
+        let mut result = SeedResult { measured_costs: None, ..self.clone() };
         result.details.iter_mut().for_each(|details| details.notes.clear());
         result
     }

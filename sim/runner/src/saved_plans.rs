@@ -447,7 +447,7 @@ pub fn choose_plan_path(
 }
 
 /// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
-fn sanitise_file_name(name: &str) -> String {
+pub(crate) fn sanitise_file_name(name: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     name.chars().take(64).map(plain).collect()
 }

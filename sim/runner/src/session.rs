@@ -16,6 +16,7 @@ use seed::scenario::Scenario;
 
 use crate::builder::Table;
 use crate::changes::RunOverrides;
+use crate::costs::attach_stored_costs;
 use crate::error::{Error, join_problems};
 use crate::library::{Library, configured_state_dir, prefer_sibling_file};
 use crate::preflight::check_machine_for;
@@ -89,7 +90,7 @@ impl Session {
         name: &str,
         sets: &[(String, String)],
     ) -> Result<Arc<Scenario>, Error> {
-        Ok(Arc::new(self.library.load(name, sets)?))
+        attach_stored_costs(self, self.library.load(name, sets)?).map(Arc::new)
     }
 
     /// Loads the scenario's fix (`shows.cure`), if it names one.

@@ -2,6 +2,7 @@
 //! requests into operations on the world, and does nothing once its boot or the run has ended. CPU,
 //! clock and disk behaviour is modelled in `world`, not here.
 
+mod computation;
 mod linux_device;
 mod name_service;
 
@@ -444,6 +445,11 @@ impl Backend for SimBackend {
 
     fn name_service(&self) -> Option<&dyn host::internal::services::NameService> {
         Some(self)
+    }
+
+    fn computation(&self) -> Option<&dyn host::internal::computation::ComputationService> {
+        let is_node = self.with_world_in_any_boot(|w| w.env.hosts.is_node(self.host_index))?;
+        is_node.then_some(self)
     }
 
     fn is_readiness_awaited(&self) -> bool {

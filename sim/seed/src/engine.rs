@@ -151,6 +151,8 @@ pub(crate) struct EngineConfig {
     pub world_snapshot_at: Option<Time>,
     pub observers: RunObservers,
     pub isolator: Option<Isolator>,
+    /// The costs that the run may reuse, if it charges computation.
+    pub cost_traces: Option<Vec<crate::costs::CostTrace>>,
     pub cancel_flag: CancelFlag,
     /// See [`host::Host::attachment`].
     pub attachment: Option<host::backend::Attachment>,

@@ -8,6 +8,7 @@ use std::any::Any;
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
 pub use crate::command_runs::CommandRuns;
+pub use crate::costs::{CostsFileError, MeasuredCosts, StoredCosts};
 pub use crate::critical_path::{
     BusyThread, Lapse, LapseKind, OperationShares, Place, Queue, Share, Shares, TimeBreakdown, Wait,
 };
@@ -25,8 +26,8 @@ pub use crate::plan::released::printed_pattern_in;
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{
-    aimable_fault_kinds, ci_weight, explicit_settings, groups_by_host, node_settings, with_sites,
-    workload_settings,
+    aimable_fault_kinds, charges_computation, ci_weight, costs_of_run, costs_of_seed, costs_path,
+    explicit_settings, groups_by_host, node_settings, with_costs, with_sites, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;

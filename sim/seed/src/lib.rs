@@ -57,6 +57,7 @@ mod command_runs;
 #[cfg(not(without_compat))]
 mod compat;
 mod condition;
+mod costs;
 mod critical_path;
 mod death;
 pub mod digest;

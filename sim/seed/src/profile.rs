@@ -115,6 +115,22 @@ host::settings! {
     }
 }
 
+mod optional {
+    use std::time::Duration;
+
+    host::settings! {
+        /// The constants that are listed only if they are set, so that they change the hash of no other
+        /// profile.
+        pub struct OptionalConstants {
+            /// How long a core takes for the computation that takes one second on the machine that runs
+            /// the simulation. It applies to programs with `computation = "charged"`.
+            cpu_second: Duration = "1s", "1ms..100s";
+        }
+    }
+}
+
+pub(crate) use optional::OptionalConstants;
+
 impl Hardware {
     /// Returns the parameters of the memory model.
     pub fn memory(&self) -> MemoryParams {
@@ -186,6 +202,7 @@ pub struct Profile {
     pub constants: Vec<Constant>,
     cpu_costs: Vec<(String, CpuCost)>,
     pub(crate) fsync_bursts: FsyncBursts,
+    optional: OptionalConstants,
 }
 
 impl Profile {
@@ -198,6 +215,12 @@ impl Profile {
         };
         let bytes = u128::from(work.bytes) * u128::from(cost.per_mb_ns) / 1_000_000;
         cost.base_ns.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX))
+    }
+
+    /// How long a core takes for what a program has computed in `measured` on the real machine.
+    pub(crate) fn scale_computation(&self, measured: Duration) -> Duration {
+        let scaled_ns = measured.as_nanos() * self.optional.cpu_second.as_nanos() / 1_000_000_000;
+        Duration::from_nanos(scaled_ns as u64)
     }
 
     /// Scales the hardware down: divides bandwidths and capacities by `factor` and multiplies
@@ -218,12 +241,19 @@ impl Profile {
             size.0 = (size.0 / factor).max(1);
         }
         self.cpu_costs.iter_mut().for_each(|(_, cost)| cost.per_mb_ns *= factor);
+        self.optional.cpu_second *= factor as u32;
     }
 
     /// Reads the `profile` section of a scenario's document.
     pub fn read(reader: &mut SettingsReader<'_>) -> Profile {
         let hardware = reader.read_settings("profile", ".value");
         let fsync_bursts = reader.read_settings("profile", ".value");
+        let optional = host::internal::read_if_present(
+            reader,
+            "profile",
+            ".value",
+            OptionalConstants::fields(),
+        );
         let has_profile = reader.doc.has_table("profile");
         reader.read_scalar("profile", "measured");
         reader.record_effective("profile.measured");
@@ -253,7 +283,8 @@ impl Profile {
         reader.accept_below("profile.claims");
         let is_set = profile_constant_paths(reader);
         let constants = is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
-        Profile { hardware, constants, cpu_costs: cpu_costs.into_iter().collect(), fsync_bursts }
+        let cpu_costs = cpu_costs.into_iter().collect();
+        Profile { hardware, constants, cpu_costs, fsync_bursts, optional }
     }
 }
 

@@ -384,6 +384,7 @@ impl Scenario {
             workload_settings,
             defaulted_keys,
             records_sites: false,
+            costs: Arc::default(),
         }))
     }
 

@@ -20,7 +20,7 @@ use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_fin
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::history::Trace;
-use kernel::internal::{idle_observer, run_seed_attached, with_sites};
+use kernel::internal::{idle_observer, run_seed_attached, save_costs_of_run, with_sites};
 use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
@@ -150,6 +150,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     })?;
     debugging.finish()?;
     files.finish(&mut run)?;
+    let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
+    let replay_overrides = args.changes.with_costs(costs.as_deref());
     let mut findings = Findings::default();
     if args.debug.gdb.is_none() && args.log.is_none() {
         explain_with_progress(session, &scenario, &options, &mut run)?;
@@ -191,13 +193,13 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
     let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
-        override_args: args.changes.to_shell_arguments(),
+        override_args: replay_overrides.to_shell_arguments(),
         evidence: &run.evidence,
         needed_faults: findings.needed_faults.as_ref(),
         detailed_trace: findings.detailed_trace.as_ref(),
         diagnosis: match args.format {
             OutputFormat::Human => {
-                diagnose_with_progress(session, &args.scenario, &args.changes, &run)?
+                diagnose_with_progress(session, &args.scenario, &replay_overrides, &run)?
             }
             OutputFormat::Json => None,
         },
@@ -226,6 +228,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
                 with_series: args.series,
                 with_why: args.why,
                 cause: cause.as_ref(),
+                costs: costs.as_deref(),
             };
             let (fix, replay) = (fix_run.as_ref(), replay.as_ref());
             print_stdout(&report::run_json::render_json(&scenario, &run, fix, replay, extras));
@@ -262,6 +265,8 @@ pub fn run_and_render(
     seed: u64,
 ) -> Result<String, Error> {
     let (scenario, options, run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
+    let overrides = &overrides.with_costs(costs.as_deref());
     let findings = Findings::of(session, &scenario, &options, &run);
     let series = run.series.to_series();
     let report = RunReport {

@@ -12,7 +12,7 @@ use clap::Args;
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::{has_images, run_seed_with_evidence};
+use kernel::internal::{has_images, run_seed_with_evidence, save_costs_in, save_costs_of_run};
 use kernel::outcome::{OutcomeWithEvidence, exit};
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
 use kernel::replay::save_plan_or_divert;
@@ -63,10 +63,11 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
     let is_human = args.format == OutputFormat::Human;
     if is_human {
+        let costs = save_costs_of_run(session, &scenario, outcome.seed, &outcome.digest)?;
         let page = RunReport::new(session, &args.scenario, &scenario, &outcome);
         print_stdout(
             &RunReport {
-                override_args: args.changes.to_shell_arguments(),
+                override_args: args.changes.with_costs(costs.as_deref()).to_shell_arguments(),
                 evidence: &evidence,
                 ..page
             }
@@ -96,6 +97,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         project_root: session.project_root(),
         plan_directory: (!args.keep).then(|| session.state_dir("shrink")),
         interrupted_directory: session.state_dir("shrink").join("interrupted"),
+        costs_directory: session.state_dir("costs"),
         started,
     };
     let latest = Arc::new(Mutex::new(shrinker.initial_result().clone()));
@@ -131,16 +133,19 @@ struct ShrinkResultWriter {
     plan_directory: Option<PathBuf>,
     /// Where an interrupted search saves its plan if there is an earlier one, which may be smaller.
     interrupted_directory: PathBuf,
+    costs_directory: PathBuf,
     started: Instant,
 }
 
 impl ShrinkResultWriter {
     fn save_and_print(&self, result: &ShrinkResult, is_interrupted: bool) -> Result<(), Error> {
+        let digest = &result.smallest_case.digest;
+        let costs = save_costs_in(&self.costs_directory, &result.scenario, result.seed, digest)?;
         let saved = save_plan_or_divert(
             &self.project_root,
             self.plan_directory.as_deref(),
             is_interrupted.then_some(&self.interrupted_directory),
-            &self.run_overrides,
+            &self.run_overrides.with_costs(costs.as_deref()),
             result,
         )?;
         let command = report::shrink::replay_command(

@@ -294,7 +294,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let scenario = &result.run_spec.scenario;
     let replay_of = |number| {
         let aimed = result.tally.search.aimed_run(number);
-        let mut overrides = result.run_spec.overrides.clone();
+        let mut overrides = result.overrides_of_run(number);
         overrides.settings.extend(aimed.map(AimedRun::setting));
         (overrides, aimed.map_or(number, AimedRun::seed))
     };

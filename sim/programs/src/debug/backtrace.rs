@@ -22,7 +22,7 @@ const RSP: usize = 7;
 const RIP: usize = 16;
 
 /// Describes each frame, innermost first.
-pub(super) fn frames(thread: &Thread) -> Vec<StackFrame> {
+pub fn frames(thread: &Thread) -> Vec<StackFrame> {
     let Ok(r) = thread.tracee.registers() else { return Vec::new() };
     let memory = thread.process.memory();
     let mappings = maps::read(thread.process.host_pid);

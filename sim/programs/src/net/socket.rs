@@ -17,6 +17,7 @@ use crate::abi::structs::ucred;
 use crate::abi::{
     Domain, Errno, Events, MessageFlags, ShutdownHow, Signal, SocketOption, SocketType, SysResult,
 };
+use crate::computation::serving;
 use crate::context::{Blocking, Context};
 use crate::fd::OpenFile;
 use crate::process::signal;
@@ -234,6 +235,20 @@ impl Socket {
 
     /// Receives up to `limit` bytes.
     pub async fn receive(
+        &self,
+        ctx: &Context,
+        limit: usize,
+        flags: MessageFlags,
+        blocking: Blocking,
+    ) -> SysResult<Incoming> {
+        let incoming = self.wait_for_input(ctx, limit, flags, blocking).await?;
+        if !self.is_unix() && !incoming.data.is_empty() {
+            serving::on_message(ctx);
+        }
+        Ok(incoming)
+    }
+
+    async fn wait_for_input(
         &self,
         ctx: &Context,
         limit: usize,

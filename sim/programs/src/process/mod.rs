@@ -31,6 +31,7 @@ pub use thread::{NAME_BYTES_MAX, SyscallInProgress, Thread};
 use crate::abi::structs::ucred;
 use crate::abi::{Fd, OpenFlags, Pid, PrctlOption, SigInfo, Signal, SysResult, WaitStatus};
 use crate::assertions::AssertionOutput;
+use crate::computation::ProcessComputation;
 use crate::fd::{FdTable, FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
@@ -96,6 +97,7 @@ pub struct Process {
     /// The uptime at which the process was created.
     pub start_time: Duration,
     pub cpu_time: Cell<Duration>,
+    pub computation: ProcessComputation,
     /// The CPU time of the children that have been waited for.
     pub children_cpu_time: Cell<Duration>,
     pub sanitizer_output: RefCell<SanitizerOutput>,
@@ -153,6 +155,7 @@ impl Process {
             timers: Timers::default(),
             watchdog_timer: Cell::new(0),
             cpu_time: Cell::default(),
+            computation: ProcessComputation::default(),
             children_cpu_time: Cell::default(),
             sanitizer_output: RefCell::default(),
             assertion_output: RefCell::default(),

@@ -11,6 +11,7 @@ use syscalls::Sysno;
 use super::Process;
 use crate::abi::structs::robust_list_head;
 use crate::abi::{Pid, Ptr, SigSet};
+use crate::computation::ThreadComputation;
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
 use crate::syscall::fast_path::RecentFiles;
@@ -38,6 +39,7 @@ pub struct Thread {
     pub clear_child_tid: Cell<Ptr<u32>>,
     pub robust_list: Cell<Ptr<robust_list_head>>,
     pub cpu_time: Cell<Duration>,
+    pub computation: ThreadComputation,
     pub syscall_in_progress: Cell<Option<SyscallInProgress>>,
 
     /// Notified when the thread should look again at whatever it waits for, as after a signal.
@@ -90,6 +92,7 @@ impl Thread {
             clear_child_tid: Cell::new(Ptr::NULL),
             robust_list: Cell::new(Ptr::NULL),
             cpu_time: Cell::default(),
+            computation: ThreadComputation::default(),
             syscall_in_progress: Cell::new(None),
             wakeups: Rc::default(),
             temporary_mask: Cell::new(None),

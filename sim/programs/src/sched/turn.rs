@@ -9,6 +9,7 @@ use host::internal::causes::{self, TimerUse};
 use super::holds;
 use super::watchdog::{Decision, TurnWatch, Watchdog};
 use crate::abi::{SigInfo, Signal, WaitStatus};
+use crate::computation::{charge, ignored};
 use crate::context::{Context, Wakeup};
 use crate::machine::Machine;
 use crate::process::{exit, forced_signal, signal};
@@ -41,6 +42,8 @@ const DOTNET_CLOCK_READ: Duration = Duration::from_micros(4);
 /// Why a turn ends.
 enum TurnEnd {
     Syscall,
+    /// The thread is about to read a clock, which has to show this much charged computation.
+    OwesTime(Duration),
     /// The real kernel is about to deliver a signal that is meant for the program.
     Signal(Signal),
     /// An instruction fails in a way that only the simulated kernel knows of.
@@ -86,13 +89,23 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     let end = run_until_end(ctx, resume)?;
     machine.clocks.count_reads(&machine.shared_pages);
     thread.is_held_in_code.set(matches!(end, TurnEnd::Held));
-    if fast_path::replay(ctx)? > 0 || matches!(end, TurnEnd::Syscall) {
+    let fast_path_calls = fast_path::replay(ctx)?;
+    if fast_path_calls > 0 || matches!(end, TurnEnd::Syscall | TurnEnd::OwesTime(_)) {
         thread.spin_pause.take();
         thread.was_preempted.set(false);
         machine.watchdog.on_syscall();
     }
     match end {
+        TurnEnd::Syscall if fast_path_calls == 0 => ignored::on_syscall(ctx),
+        // The thread has waited, and has not computed.
+        TurnEnd::Spinning { .. } | TurnEnd::Polling => ignored::discard(ctx),
+        _ => ignored::end_burst(ctx),
+    }
+    match end {
         TurnEnd::Syscall => enter_syscall(ctx)?,
+        TurnEnd::OwesTime(cost) => {
+            deschedule(ctx, async move |ctx: &Context| charge::pay(ctx, cost).await)
+        }
         TurnEnd::Signal(signal) => {
             let signal = signal::deliver(ctx, signal)?;
             machine.scheduler.make_runnable(thread, Resume::Continue(signal));
@@ -137,12 +150,22 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
                 machine.debugger.run_thread(ctx, std::mem::replace(&mut signal, Signal::NONE))?
             }
             Decision::Handle(stop) => stop,
-            Decision::Spinning(spin) => return Ok(TurnEnd::Spinning { spin, is_same_loop }),
+            Decision::Spinning(spin) => {
+                charge::on_spinning(ctx, watch.time_before_spinning(spin.period));
+                return Ok(TurnEnd::Spinning { spin, is_same_loop });
+            }
             Decision::LetTimePass(duration) => return Ok(TurnEnd::PreemptedFor(duration)),
             Decision::Preempt => return Ok(TurnEnd::Preempted),
         };
         match stop {
-            Stop::Syscall => return Ok(TurnEnd::Syscall),
+            Stop::Syscall if !charge::retry_if_clock_read(ctx)? => return Ok(TurnEnd::Syscall),
+            Stop::Syscall => match charge::cost_of_stop(ctx) {
+                Some(cost) => return Ok(TurnEnd::OwesTime(cost)),
+                None => {
+                    machine.shared_pages.allow_one_read();
+                    watch = TurnWatch::new(machine);
+                }
+            },
             // A tick depends on the real machine, so it must not end the turn or draw a number.
             Stop::Signal(WATCHDOG_SIGNAL) => {
                 affinity::count_tick();

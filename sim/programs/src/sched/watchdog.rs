@@ -20,6 +20,7 @@ use syscalls::Sysno;
 use crate::abi::structs::{SigEvent, itimerspec, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
+use crate::computation::ignored;
 use crate::context::Context;
 use crate::machine::Machine;
 use crate::process::Thread;
@@ -40,9 +41,14 @@ const STEPS_IF_STATIONARY: usize = 400;
 const STATIONARY_STACK_BYTES: u64 = 512;
 /// The largest budget of a proof.
 const STEPS_MAX: usize = 32_768;
+/// A budget of this many iterations proves a loop, wherever in it the proof starts.
+const PERIODS_PER_PROOF: usize = 4;
 /// Extra steps for proving a known loop again, in case it now takes a longer path.
 const REPROOF_EXTRA_STEPS: usize = 32;
 const PREEMPT_AFTER: Duration = Duration::from_secs(2);
+/// The same if computation is charged. Long bursts are then what the run is about, and a preemption
+/// would keep it from replaying.
+const PREEMPT_CHARGED_AFTER: Duration = Duration::from_secs(20);
 /// The time slice of a thread that has been preempted since its last syscall.
 const PREEMPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// A loop that doubles its work has read the clock at least this often before it takes seconds.
@@ -86,6 +92,8 @@ pub struct TurnWatch {
     has_repeated_state: bool,
     /// The host's budget of clock reads at the start.
     clock_reads_left: u64,
+    /// When the last proof failed, since the first tick, and its budget.
+    last_failed_proof: Option<(Duration, usize)>,
 }
 
 impl TurnWatch {
@@ -94,6 +102,14 @@ impl TurnWatch {
             clock_reads_left: machine.shared_pages.clock_reads_left(),
             ..TurnWatch::default()
         }
+    }
+
+    /// For how long the thread has certainly computed before it began to spin in a loop of `period`
+    /// instructions: until the last proof that would have found that loop.
+    pub fn time_before_spinning(&self, period: usize) -> Duration {
+        let proof =
+            self.last_failed_proof.filter(|(_, budget)| *budget > PERIODS_PER_PROOF * period);
+        proof.map_or(Duration::ZERO, |(elapsed, _)| elapsed)
     }
 
     /// Whether the thread seems to time its computation, which then ends only if time passes.
@@ -186,9 +202,11 @@ impl Watchdog {
         if fast_path_calls != watch.fast_path_calls {
             *watch = TurnWatch { fast_path_calls, ..TurnWatch::new(&ctx.machine) };
             self.on_syscall();
+            ignored::end_burst(ctx);
         }
         let registers = ctx.thread.tracee.registers()?;
         let cpu_time = sys::cpu_time(ctx.process().host_pid);
+        ignored::on_tick(ctx, cpu_time);
         let is_first_tick = watch.first_tick.is_none();
         let (first_cpu_time, first_rsp) =
             *watch.first_tick.get_or_insert((cpu_time, registers.rsp));
@@ -205,7 +223,13 @@ impl Watchdog {
         let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
         match watch.step_budget(elapsed, is_stationary) {
             0 => self.last_resort(ctx, elapsed),
-            budget => self.probe(ctx, Start::Arbitrary, budget),
+            budget => {
+                let decision = self.probe(ctx, Start::Arbitrary, budget)?;
+                if matches!(decision, Decision::Continue) {
+                    watch.last_failed_proof = Some((elapsed, budget));
+                }
+                Ok(decision)
+            }
         }
     }
 
@@ -273,7 +297,12 @@ impl Watchdog {
             )));
         }
         let was_preempted = ctx.thread.was_preempted.get();
-        let time_slice = if was_preempted { PREEMPT_AGAIN_AFTER } else { PREEMPT_AFTER };
+        let first_slice = if ctx.machine.computation.is_charged() {
+            PREEMPT_CHARGED_AFTER
+        } else {
+            PREEMPT_AFTER
+        };
+        let time_slice = if was_preempted { PREEMPT_AGAIN_AFTER } else { first_slice };
         let timed_work = ctx.thread.timed_work.get();
         let needs_time = !timed_work.is_zero()
             || ctx.machine.scheduler.thread_count() > 1
@@ -297,7 +326,7 @@ impl Watchdog {
         let text = format!(
             "{program} was preempted after {} s of computation without a syscall, at a point that \
              depends on the real machine; a sleep or `sched_yield` in that loop avoids this",
-            PREEMPT_AFTER.as_secs()
+            first_slice.as_secs()
         );
         ctx.machine.host.note(NoteKind::ReplayRisk, &text);
         ctx.thread.was_preempted.set(true);

@@ -114,8 +114,8 @@ pub fn prepare(ctx: &Context) {
     if calls == 0 || !space.call_sites.borrow().is_any_redirected() || has_pending_signal {
         return;
     }
-    // A fault can hold a thread only at a stop.
-    if machine.host.has_thread_fault() {
+    // A fault can hold a thread only at a stop, and computation is paid for only there.
+    if machine.host.has_thread_fault() || machine.computation.is_charged() {
         return;
     }
     machine.shared_pages.with_fast_path(|data| {

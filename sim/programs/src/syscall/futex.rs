@@ -6,6 +6,7 @@ use super::argument::{Address, Out};
 use crate::abi::structs::{robust_list_head, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Errno, FutexCommand, FutexOperation, Pid, Ptr, SysResult};
+use crate::computation::serving;
 use crate::context::{Context, Wakeup};
 use crate::debug::caller;
 use crate::sched::futex::{ANY_BITSET, FutexKey};
@@ -131,6 +132,7 @@ async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Deadli
         let wakeup = ctx.wait([queued.waiter.queue.clone()], deadline).await;
         match wakeup {
             _ if queued.waiter.is_woken.get() => {
+                serving::on_wakeup(ctx);
                 ctx.thread.woken_by.replace(queued.waiter.woken_by.take());
                 return Ok(());
             }

@@ -38,6 +38,7 @@ use syscalls::Sysno;
 
 use crate::ProgramEvent;
 use crate::abi::{Errno, Fd, SysResult};
+use crate::computation::charge;
 use crate::context::Context;
 use crate::process::SyscallInProgress;
 use crate::sched::holds;
@@ -46,7 +47,7 @@ use crate::vfs::guards;
 use strace::Tracer;
 use table::Support;
 
-/// The CPU time that a syscall adds to its thread's clock. Computation takes no virtual time.
+/// The CPU time that a syscall adds to its thread's clock.
 const SYSCALL_CPU_TIME: Duration = Duration::from_nanos(100);
 
 /// Starts the syscall at which the thread has stopped.
@@ -58,7 +59,11 @@ pub fn dispatch(ctx: &Context) {
     let since_ns = ctx.machine.host.virtual_time_ns().unwrap_or_default();
     ctx.thread.syscall_in_progress.set(Some(SyscallInProgress { number, args, since_ns }));
     let caller = ctx.clone();
+    let cost = charge::cost_of_stop(ctx);
     let syscall = async move {
+        if let Some(cost) = cost {
+            Box::pin(charge::pay(&caller, cost)).await;
+        }
         holds::before_syscall(&caller, number).await;
         if causes::is_traced() {
             causes::use_timers_for(TimerUse::Syscall(name(number)));

@@ -8,6 +8,7 @@ use crate::abi::{
     Domain, Errno, Fd, FdFlags, OpenFlags, OptionLevel, Ptr, ShutdownHow, SocketType,
     SocketTypeAndFlags, SysResult,
 };
+use crate::computation::serving;
 use crate::context::{Blocking, Context};
 use crate::fd::FileKind;
 use crate::net::Socket;
@@ -114,6 +115,9 @@ pub async fn accept4(
     // Without a free descriptor, the connection stays in the queue.
     ctx.process().lowest_free_fd(Fd(0))?;
     let (socket, peer) = listener.accept(ctx, blocking).await?;
+    if !socket.is_unix() {
+        serving::on_accept(ctx);
+    }
     addr.write(ctx, addrlen, &peer.to_bytes(listener.domain))?;
     ctx.process().open(FileKind::Socket(socket), flags.with_access(OpenFlags::O_RDWR))
 }

@@ -3,7 +3,7 @@
 //! a time, so they need no locks, and updating them takes no syscall.
 #![allow(unsafe_code)]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io;
 use std::mem::offset_of;
@@ -38,15 +38,19 @@ struct SharedData {
 pub struct SharedPages {
     file: File,
     mapping: RefCell<MmapRaw>,
+    /// If every read of a clock stops, the budget of reads is here instead of in the pages.
+    withheld_reads: Cell<Option<u64>>,
 }
 
 impl SharedPages {
-    /// `rng` determines how long each read of a clock takes.
-    pub fn new(mut rng: Rng) -> io::Result<SharedPages> {
+    /// `rng` determines how long each read of a clock takes. With `stops_at_reads`, each needs
+    /// [`SharedPages::allow_one_read`].
+    pub fn new(mut rng: Rng, stops_at_reads: bool) -> io::Result<SharedPages> {
         let file = File::from(memfd_create("wavetank", MemfdFlags::CLOEXEC)?);
         file.set_len(SHARED_BYTES)?;
         let mapping = RefCell::new(MmapRaw::map_raw(&file)?);
-        let pages = SharedPages { file, mapping };
+        let pages =
+            SharedPages { file, mapping, withheld_reads: Cell::new(stops_at_reads.then_some(0)) };
         pages.with_data(|data| {
             data.clock.random_state = rng.bits();
             data.time_stamp_counter = TimeStampCounter::new(&mut rng);
@@ -74,7 +78,10 @@ impl SharedPages {
             clock.spent_ns = 0;
             counter.next = counter.next.max(now_ns[libc::CLOCK_MONOTONIC as usize]);
             if resets_budget {
-                clock.reads_left = READS_PER_UPDATE;
+                match self.withheld_reads.get() {
+                    Some(_) => self.withheld_reads.set(Some(READS_PER_UPDATE)),
+                    None => clock.reads_left = READS_PER_UPDATE,
+                }
                 counter.reads_left = STUB_READS_PER_UPDATE;
             }
         });
@@ -92,6 +99,19 @@ impl SharedPages {
 
     pub fn clock_reads_left(&self) -> u64 {
         self.with_data(|data| data.clock.reads_left)
+    }
+
+    /// Whether a thread that has stopped in a clock's function would have got its result there, if
+    /// the budget of reads were not withheld. One that could not use an allowed read needs a syscall.
+    pub fn is_read_withheld(&self) -> bool {
+        let unused = self.with_data(|data| std::mem::take(&mut data.clock.reads_left));
+        unused == 0 && self.withheld_reads.get().is_some_and(|reads| reads > 0)
+    }
+
+    /// Lets the next read of a clock complete without a stop.
+    pub fn allow_one_read(&self) {
+        self.withheld_reads.update(|reads| reads.map(|reads| reads - 1));
+        self.with_data(|data| data.clock.reads_left = 1);
     }
 
     /// Raises the budget of `rdtsc` reads for a thread that has just paused for `pause`.

@@ -63,6 +63,8 @@ pub struct Tracee {
     placement: Cell<Option<Placement>>,
     /// Signals that arrived during an injected syscall. They are sent again on resume.
     deferred_signals: RefCell<Vec<Signal>>,
+    /// How often it has been resumed since [`Tracee::take_stop_count`].
+    stop_count: Cell<u32>,
 }
 
 impl Tracee {
@@ -75,6 +77,7 @@ impl Tracee {
             affinity: Affinity::default(),
             placement: Cell::new(None),
             deferred_signals: RefCell::default(),
+            stop_count: Cell::new(0),
         }
     }
 
@@ -148,6 +151,21 @@ impl Tracee {
         Ok(Signal::NONE)
     }
 
+    /// Abandons the syscall that the thread has just entered. It will continue at `address`.
+    pub fn jump_from_syscall(&self, address: u64) -> io::Result<()> {
+        if self.intercepted.take().is_none() {
+            sys::set_registers(self.host_tid, &self.suspended().registers)?;
+            self.syscall.set(None);
+        }
+        sys::set_register(self.host_tid, offset_of!(Registers, orig_rax), NO_SYSCALL)?;
+        sys::set_register(self.host_tid, offset_of!(Registers, rip), address)
+    }
+
+    /// The number of ptrace stops since the last call. Each has cost the thread some CPU time.
+    pub fn take_stop_count(&self) -> u32 {
+        self.stop_count.take()
+    }
+
     fn resend_deferred_signals(&self) {
         for signal in self.deferred_signals.take() {
             sys::tkill(self.host_tid, signal);
@@ -175,6 +193,7 @@ impl Tracee {
 
     fn resume(&self, until: RunUntil, signal: Signal) -> io::Result<()> {
         self.affinity.follow_tracer(self.host_tid);
+        self.stop_count.update(|count| count.saturating_add(1));
         sys::resume(self.host_tid, until, signal)
     }
 

@@ -117,6 +117,19 @@ impl SimulatorPages {
         self.0..self.0 + PAGE_BYTES
     }
 
+    /// The start of the clock's function that makes the syscall `number` at `address`, if it is one.
+    pub fn clock_function(self, number: u64, address: u64) -> Option<u64> {
+        let offset = match Sysno::new(number as usize)? {
+            Sysno::clock_gettime => vdso_code::CLOCK_GETTIME,
+            Sysno::gettimeofday => vdso_code::GETTIMEOFDAY,
+            Sysno::time => vdso_code::TIME,
+            _ => return None,
+        };
+        (self.0..self.0 + vdso_code::code().len() as u64)
+            .contains(&address)
+            .then_some(self.0 + offset)
+    }
+
     /// The addresses of the fast path's code.
     pub fn fast_path(self) -> Range<u64> {
         let start = self.0 + fast_path_code::OFFSET_IN_PAGE;

@@ -124,7 +124,7 @@ impl SweepSummary<'_> {
         let seed = self.tally.search.seed_argument(number);
         format!(
             "{program} {verb} {scenario_arg} --seed {seed}{}",
-            self.run_spec.overrides.to_shell_arguments()
+            self.overrides_of_run(number).to_shell_arguments()
         )
     }
 

@@ -30,7 +30,8 @@ use crate::error::Error;
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::seeds::{SeedSet, Shard, parse_seed_range, parse_shard};
 use crate::session::Session;
-use crate::{json, saved_plans};
+use crate::{costs, json, saved_plans};
+use seed::internal::charges_computation;
 
 /// The maximum number of missing seeds that are listed.
 const MISSING_SEEDS_LISTED_MAX: usize = 10;
@@ -74,6 +75,9 @@ pub fn merge_sweeps(
     let mut tally = policy.empty_tally(1, session.is_fix_scenario(&run_spec.scenario, scenario));
     for (seed, line) in &union.result_lines {
         let result = parse_seed_result(*seed, line)?;
+        if charges_computation(scenario) && result.exit_code() != exit::OK {
+            copy_costs(dirs, out, *seed)?;
+        }
         tally.add(&result);
         observer(SweepEvent::NextSeedResult { result: &result, json: line });
     }
@@ -97,6 +101,15 @@ pub fn merge_sweeps(
         results_path: results_file.path.clone(),
         ..SweepResult::new(session, &loaded, union.seeds, tally)
     })
+}
+
+/// Copies the costs of a run from the first directory that has them. That is the one whose result
+/// was kept.
+fn copy_costs(dirs: &[PathBuf], out: &Path, number: u64) -> Result<(), Error> {
+    let mut files = dirs.iter().map(|dir| costs::path_in_sweep(dir, number));
+    let Some(file) = files.find(|file| file.is_file()) else { return Ok(()) };
+    let text = std::fs::read_to_string(&file).map_err(|error| Error::io(&file, &error))?;
+    costs::write_file(&costs::path_in_sweep(out, number), &text)
 }
 
 /// Rejects an output directory that is also an input.
@@ -198,7 +211,12 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
         Entry::Occupied(mut existing) if *existing.get() != text => {
             let first = parse_seed_result(seed, existing.get())?;
             let second = parse_seed_result(seed, &text)?;
-            if first.aimed == second.aimed {
+            if first.aimed == second.aimed && first.has_charged_computation() {
+                // Each has measured its own costs, so both runs are possible.
+                if first.exit_code() == exit::OK && second.exit_code() != exit::OK {
+                    existing.insert(text);
+                }
+            } else if first.aimed == second.aimed {
                 existing.insert(json::to_json_string(&rerun::combine_with_rerun_result(
                     first, &second,
                 )));

@@ -11,11 +11,14 @@ use super::baseline::BaselineComparison;
 use super::other_build::BuildMismatch;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::tally::SweepTally;
+use crate::changes::RunOverrides;
+use crate::costs;
 use crate::error::worst_exit_code;
 use crate::origin::RunProvenance;
 use crate::saved_plans::{self, PlanReplayReport};
 use crate::seeds::{SeedSet, Shard};
 use crate::session::Session;
+use seed::internal::charges_computation;
 
 /// The result of a sweep of one scenario.
 #[derive(Clone)]
@@ -80,6 +83,14 @@ pub enum MissingSweepPart {
 }
 
 impl SweepResult {
+    /// The changes with which the run `number` replays: the sweep's, and the costs that it measured.
+    #[doc(hidden)]
+    pub fn overrides_of_run(&self, number: u64) -> RunOverrides {
+        let directory = self.results_path.parent().filter(|_| charges_computation(&self.scenario));
+        let file = directory.map(|directory| costs::path_in_sweep(directory, number));
+        self.run_spec.overrides.with_costs(file.as_deref().filter(|file| file.is_file()))
+    }
+
     pub(super) fn new(
         session: &Session,
         loaded: &LoadedRunSpec,

@@ -20,6 +20,7 @@ use super::runner::SeedRunner;
 use super::spec::LoadedRunSpec;
 use super::state::{SweepEvent, SweepState};
 use super::tasks::TaskQueue;
+use crate::costs;
 use crate::error::Error;
 use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
@@ -32,6 +33,7 @@ use crate::search::schedule::SearchSchedule;
 use crate::search::{AimedRun, Planner};
 use crate::seeds::SeedSet;
 use crate::session::Session;
+use seed::outcome::exit;
 
 /// A sweep whose scenario and options have been validated, but which has not written any files yet.
 pub struct Sweep<'a> {
@@ -345,7 +347,10 @@ impl LockedSweep<'_> {
         let runner = SeedRunner::new(session, loaded_spec, tasks);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
-        let mut record = |result: SeedResult| {
+        let directory = self.sweep.directory();
+        let mut record = |mut result: SeedResult| {
+            // First, so that no stored failure lacks its costs.
+            store_costs(&directory, &mut result)?;
             let mut state = lock_ignoring_poison(&self.state);
             state.record_result(&result)?;
             is_over.store(state.rejects_results(), Ordering::SeqCst);
@@ -366,6 +371,18 @@ impl LockedSweep<'_> {
         }
         if stop() { Ok(()) } else { lock_ignoring_poison(&self.state).finalize_results() }
     }
+}
+
+/// Moves the costs out of a result, into a file if the run did not pass.
+fn store_costs(directory: &Path, result: &mut SeedResult) -> Result<(), Error> {
+    let Some(text) = result.measured_costs.take() else { return Ok(()) };
+    let path = costs::path_in_sweep(directory, result.seed);
+    if result.exit_code() != exit::OK {
+        return costs::write_file(&path, &text);
+    }
+    // An earlier sweep in this directory may have left one.
+    _ = std::fs::remove_file(path);
+    Ok(())
 }
 
 /// Shares the state of an [`LockedSweep`], and the lock on its directory, with another thread.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use host::text::shell_quote;
 use seed::check::PropertyKind;
 use seed::history::Trace;
+use seed::internal::{StoredCosts, charges_computation, costs_of_seed, with_costs};
 use seed::outcome::{FaultTally, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::coverage;
 use crate::branch::{self, Branch};
 use crate::changes::{RunOverrides, split_setting};
+use crate::costs::to_file_text;
 use crate::error::Error;
 use crate::hash::{inputs_hash, short_hash};
 use crate::result::{BranchResult, BranchTotals, SeedResult, SometimesCount};
@@ -98,6 +100,8 @@ pub(crate) struct SeedRequest {
     pub aimed: Option<AimedRun>,
     /// Whether this is a second run, in a perturbed environment.
     pub is_rerun: bool,
+    /// The text of the costs file of the first run, if that has charged computation.
+    pub costs: Option<String>,
 }
 
 /// A [`ScenarioRunSpec`] whose files have been read and whose names have been validated.
@@ -140,13 +144,24 @@ impl LoadedRunSpec {
 
     /// Runs a request in this process.
     pub fn run_request(&self, session: &Session, request: &SeedRequest) -> SeedResult {
-        let SeedRequest { seed: number, aimed, is_rerun } = request;
+        let SeedRequest { seed: number, aimed, is_rerun, costs } = request;
         let (scenario, seed) = if self.spec.search || aimed.is_some() {
             AimedRun::prepare(aimed.as_ref(), &self.scenario, *number)
         } else {
             (self.scenario.clone(), *number)
         };
-        let result = self.run_seed(session, &scenario, seed, *is_rerun);
+        let result = if charges_computation(&scenario) {
+            // The runs of a search share seeds. Each starts without the costs of the others, or its
+            // result would depend on which of them its worker has run.
+            let given = costs.as_deref().and_then(|text| StoredCosts::parse(text).ok());
+            let given = given.map_or_else(|| costs_of_seed(&scenario, seed), |it| it.costs);
+            let scenario = Arc::new(with_costs(&scenario, given));
+            let result = self.run_seed(session, &scenario, seed, *is_rerun);
+            let text = to_file_text(&scenario, costs_of_seed(&scenario, seed));
+            SeedResult { measured_costs: Some(text), ..result }
+        } else {
+            self.run_seed(session, &scenario, seed, *is_rerun)
+        };
         SeedResult { seed: *number, aimed: aimed.clone(), ..result }
     }
 

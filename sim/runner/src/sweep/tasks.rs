@@ -72,7 +72,7 @@ impl TaskQueue {
         let first = |schedules: &mut Schedules, seed, aimed| {
             schedules.guaranteed_runs = schedules.guaranteed_runs.saturating_sub(1);
             Some(SeedTask {
-                request: SeedRequest { seed, aimed, is_rerun: false },
+                request: SeedRequest { seed, aimed, is_rerun: false, costs: None },
                 first_run: None,
             })
         };
@@ -86,7 +86,8 @@ impl TaskQueue {
                 }
                 Some(ScheduledRun::Rerun(pending)) => {
                     let aimed = pending.first_result.aimed.clone();
-                    let request = SeedRequest { seed: pending.seed, aimed, is_rerun: true };
+                    let costs = pending.first_result.measured_costs.clone();
+                    let request = SeedRequest { seed: pending.seed, aimed, is_rerun: true, costs };
                     let first_run = Some((pending.first_result, pending.first_worker));
                     return Some(SeedTask { request, first_run });
                 }

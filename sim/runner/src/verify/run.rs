@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use host::internal::invariants::SelfCheck;
 use seed::history::Trace;
+use seed::internal::charges_computation;
 use seed::outcome::exit;
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -17,6 +18,7 @@ use seed::scenario::Scenario;
 use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
 use super::witness::PerturbedChild;
 use crate::changes::RunOverrides;
+use crate::costs::save_costs_of_run;
 use crate::error::Error;
 use crate::internal::run_seed;
 use crate::session::Session;
@@ -90,8 +92,13 @@ pub fn verify_determinism(
         let options = Options { window: window.clone(), ..options.clone() };
         run_seed(session, scenario, &options, "")
     };
-    let child = PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0))?;
+    let spawn = |overrides| PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0));
+    // The child runs concurrently, unless it needs the costs that the first run measures.
+    let child = (!charges_computation(scenario)).then(|| spawn(overrides)).transpose()?;
     let first = SelfCheck::THOROUGH.apply(|| run_here(&(0..0)))?;
+    let costs = save_costs_of_run(session, scenario, seed, &first.digest)?;
+    let overrides = &overrides.with_costs(costs.as_deref());
+    let child = child.map_or_else(|| spawn(overrides), Ok)?;
     let second = run_here(&(0..0))?;
     let perturbed = child.wait()?;
     let mismatch = if first.canary != second.canary {

@@ -7,8 +7,8 @@ use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
+use crate::world::{Computation, HostNames, Supervisor};
 use crate::world::{Env, Faults, OptionalObserver, SiteLog, World};
-use crate::world::{HostNames, Supervisor};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
@@ -55,6 +55,7 @@ pub(super) fn build_world(
         env.scheduler.is_traced = true;
     }
     World {
+        computation: setup.cost_traces.clone().map(Computation::charged).unwrap_or_default(),
         names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),
         supervisor: Supervisor::new(&env, &setup.service_specs),
         ..World::new(env, WALL_BASE_NS + if options.other_wall { 86_400_000_000_007 } else { 0 })

@@ -37,6 +37,7 @@ pub(super) fn configure(config: EngineConfig, request: IsolationRequest) -> Engi
     let for_groups = boot_node.clone();
     EngineConfig {
         attachment,
+        cost_traces: None,
         boot_node,
         boot_fn_for_settings: Box::new(move |_| Ok(for_groups.clone())),
         readiness_conditions: Vec::new(),

@@ -173,6 +173,7 @@ pub(super) fn build_run_setup(
         world_snapshot_at: options.look_at,
         observers: RunObservers::default(),
         isolator: None,
+        cost_traces: None,
         cancel_flag: Default::default(),
         attachment: None,
     })

@@ -5,7 +5,7 @@
 //! then an idle tokio runtime, which seeds `select!` and `watch`. Nothing else on that thread
 //! touches a `HashMap`.
 //!
-//! No state survives a run. `verify` checks this by running the same seed in a different
+//! No state survives a run, apart from [measured costs](crate::costs). `verify` checks this by running the same seed in a different
 //! environment and comparing the digests and hash canaries.
 
 use std::hash::{BuildHasher, RandomState};
@@ -25,6 +25,7 @@ use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
 use crate::Time;
 use crate::cancellation::Cancellation;
 use crate::check::FinalFault;
+use crate::costs::VerdictCosts;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
 use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
@@ -58,15 +59,32 @@ pub fn try_run_until(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    mut observers: RunObservers,
+    observers: RunObservers,
     attachment: Option<Attachment>,
     cancellation: Cancellation<'_>,
 ) -> Result<OutcomeWithEvidence, RunError> {
-    let runner = Runner { scenario, registry, cancellation };
+    let details = scenario.details();
+    let new_costs = || VerdictCosts::new(details.costs.clone(), options.seed);
+    let costs = details.keys.charges_computation().then(new_costs);
+    let runner = Runner { scenario, registry, cancellation, costs };
+    let run = reach_verdict(&runner, options, observers, attachment)?;
+    if let Some(costs) = runner.costs {
+        costs.finish(&run.outcome.digest);
+    }
+    Ok(run)
+}
+
+/// Runs the seed, and again without faults if its clients seem to have been set up wrongly.
+fn reach_verdict(
+    runner: &Runner<'_>,
+    options: &Options,
+    mut observers: RunObservers,
+    attachment: Option<Attachment>,
+) -> Result<OutcomeWithEvidence, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     observers.observer = observers.observer.map(ResumableObserver::wrap);
     let attach = |config| EngineConfig { observers, attachment, ..config };
-    let mut run = run_once(&runner, options, attach)?;
+    let mut run = run_once(runner, options, attach)?;
     let ends_at_first_write = !run.has_failed_setup;
     let is_tested_by_new_clients = run.served_count >= run.outcome.min_acks.max(1);
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
@@ -75,7 +93,7 @@ pub fn try_run_until(
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         // One acknowledged write refutes that no client succeeds.
         let shorten = |config| EngineConfig { ends_at_first_write, ..config };
-        let mut fault_free = run_once(&runner, &fault_free, shorten)?;
+        let mut fault_free = run_once(runner, &fault_free, shorten)?;
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             // A slow restart may take all of the load. What the new clients wrote is checked too.
             if is_tested_by_new_clients
@@ -110,6 +128,8 @@ struct Runner<'a> {
     scenario: &'a Arc<Scenario>,
     registry: &'static Registry,
     cancellation: Cancellation<'a>,
+    /// `None` unless computation is charged.
+    costs: Option<VerdictCosts>,
 }
 
 fn run_once(
@@ -118,9 +138,10 @@ fn run_once(
     configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
 ) -> Result<OutcomeWithEvidence, RunError> {
     let registry = runner.registry;
+    let costs = runner.costs.clone();
     simulate(runner, options, configure, move |scenario, options, run| {
         let cancellation = Cancellation::following(run.world.env.cancel_flag.clone());
-        let runner = Runner { scenario, registry, cancellation };
+        let runner = Runner { scenario, registry, cancellation, costs };
         verdict::build_outcome(scenario, registry, options, run, |control| {
             run_control(&runner, options, control)
         })
@@ -224,13 +245,13 @@ fn simulate<T: Send + 'static>(
     options: &Options,
     configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String>
-    + Copy
+    + Clone
     + Send
     + 'static,
 ) -> Result<T, RunError> {
     let mut madsim_fs = MadsimFsState::Disabled;
     loop {
-        match run_attempt(runner, options, madsim_fs, configure.clone(), finish)? {
+        match run_attempt(runner, options, madsim_fs, configure.clone(), finish.clone())? {
             Attempt::Finished(result) => return Ok(result),
             Attempt::NeedsMadsimFs { first_use_at } => {
                 madsim_fs = MadsimFsState::Enabled { first_use_at }
@@ -247,7 +268,7 @@ fn run_attempt<T: Send + 'static>(
     configure: impl FnOnce(EngineConfig) -> EngineConfig,
     finish: impl FnOnce(&Arc<Scenario>, &Options, FinishedRun) -> Result<T, String> + Send + 'static,
 ) -> Result<Attempt<T>, RunError> {
-    let &Runner { scenario, registry, ref cancellation } = runner;
+    let &Runner { scenario, registry, ref cancellation, ref costs } = runner;
     if cancellation.poll() {
         return Err(RunError::Cancelled { is_joined: true });
     }
@@ -273,7 +294,10 @@ fn run_attempt<T: Send + 'static>(
     let isolator =
         Some(Isolator { requests, fault_free_until: isolated::fault_free_until(&setup) });
     let cancel_flag = cancellation.flag.clone();
-    let setup = configure(EngineConfig { first_branch_entry, isolator, cancel_flag, ..setup });
+    let costs = costs.clone();
+    let setup = EngineConfig { first_branch_entry, isolator, cancel_flag, ..setup };
+    let cost_traces = costs.as_ref().map(VerdictCosts::traces);
+    let setup = configure(EngineConfig { cost_traces, ..setup });
     install_panic_hook();
     let own_scenario = scenario.clone();
     let perturbed = options.perturbed && !registry.runs_unmodified_code(&scenario.cluster.node.0);
@@ -286,7 +310,7 @@ fn run_attempt<T: Send + 'static>(
             let _ends_requests = ends_requests;
             let scenario = own_scenario;
             with_self_check(self_check, || {
-                let run = run_on_this_thread(
+                let mut run = run_on_this_thread(
                     &scenario,
                     &options,
                     streams,
@@ -304,6 +328,11 @@ fn run_attempt<T: Send + 'static>(
                 }
                 if let Some(why) = run.report.scenario_error {
                     return Err(why.into());
+                }
+                // Before `finish`, whose control runs begin as this one did.
+                let trace = run.world.computation.finish(&mut run.world.env);
+                if let Some((costs, trace)) = costs.zip(trace) {
+                    costs.add(&trace);
                 }
                 Ok(Attempt::Finished(finish(&scenario, &options, run)?))
             })

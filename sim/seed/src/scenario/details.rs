@@ -15,6 +15,7 @@ use super::Scenario;
 use super::names::{Names, nth_values};
 use super::settings::OptionalKeys;
 use crate::aim::{Aim, aimable_entries};
+use crate::costs::{CostStore, MeasuredCosts};
 use crate::doc::EffectiveSetting;
 use crate::model::tolerance::Opaque;
 use crate::plan::{FaultEntry, FaultSpec};
@@ -33,6 +34,8 @@ pub(crate) struct Details {
     pub records_sites: bool,
     /// Whether any fault acts on lookups or addresses.
     pub has_name_faults: bool,
+    /// What its runs have measured, if they charge computation. Copies of the scenario share it.
+    pub costs: Arc<CostStore>,
 }
 
 /// The details that were read from a file, and the public fields that describe the same.
@@ -120,6 +123,32 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
         details.keys.top_level.aim = aim.clone();
     }
     scenario.clone().with_details(details)
+}
+
+/// Whether the scenario has `computation = "charged"`.
+pub fn charges_computation(scenario: &Scenario) -> bool {
+    scenario.details().keys.charges_computation()
+}
+
+/// The value of the key `costs`, if it is set.
+pub fn costs_path(scenario: &Scenario) -> Option<String> {
+    Some(scenario.details().keys.top_level.costs.0.clone()).filter(|path| !path.is_empty())
+}
+
+/// A copy of `scenario` whose runs know only these costs, and those that they measure themselves.
+pub fn with_costs(scenario: &Scenario, costs: MeasuredCosts) -> Scenario {
+    let costs = Arc::new(CostStore::starting_with(costs));
+    scenario.clone().with_details(Details { costs, ..Details::clone(&scenario.details()) })
+}
+
+/// The costs that the runs of `seed` were given or have measured so far.
+pub fn costs_of_seed(scenario: &Scenario, seed: u64) -> MeasuredCosts {
+    scenario.details().costs.of_seed(seed)
+}
+
+/// The costs that replay a recent run of `scenario`, if it has charged computation.
+pub fn costs_of_run(scenario: &Scenario, seed: u64, digest: &str) -> Option<MeasuredCosts> {
+    scenario.details().costs.of_run(seed, digest)
 }
 
 /// The kinds of the faults that a search may add to `scenario`, or the reason why it may add none.

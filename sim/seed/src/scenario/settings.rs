@@ -19,11 +19,15 @@ use crate::aim::Aim;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 use crate::draw::RandomStreams;
+use crate::profile::OptionalConstants;
 use crate::registry::{BootFn, Definition, Params};
 
 host::settings! {
     /// The fault injected into all nodes simultaneously before clients read their data back.
     pub enum FinalFaultSetting { PowerLoss = "power_loss", Crash = "crash", Nothing = "none" }
+
+    /// Whether the computation of programs takes virtual time.
+    pub enum ComputationSetting { Ignored = "ignored", Charged = "charged" }
 
     /// The keys in `[check]`.
     pub struct OptionalCheckKeys {
@@ -78,6 +82,13 @@ host::settings! {
         /// The faults that a search has added to a seed. The command that replays a failure of a
         /// search sets it.
         aim: Aim = "";
+        /// With `charged`, the CPU time of the programs on the cluster's hosts is measured, and passes
+        /// as virtual time on their cores. The profile's `cpu_second` scales it. A run then depends
+        /// on what was measured, besides its seed.
+        computation: ComputationSetting = "ignored";
+        /// A file with the costs that a run with `computation = "charged"` has measured. The command
+        /// that replays such a run sets it.
+        costs: Text = "";
     }
 
     /// The keys in `[ci]`.
@@ -128,6 +139,9 @@ pub fn optional_key_names() -> impl Iterator<Item = String> {
         .into_iter()
         .flat_map(|(table, fields)| fields.into_iter().map(move |it| format!("{table}{}", it.name)))
         .chain([BOUNDS_KEY.into()])
+        .chain(
+            OptionalConstants::fields().into_iter().map(|it| format!("profile.{}.value", it.name)),
+        )
 }
 
 impl OptionalKeys {
@@ -152,6 +166,9 @@ impl OptionalKeys {
             bounds: Vec::new(),
             has_default_checks: false,
         };
+        if !keys.top_level.costs.0.is_empty() && !keys.charges_computation() {
+            r.add_problem("costs", "stored costs apply only with `computation = \"charged\"`");
+        }
         let key = "duration_jitter";
         if let Some(node) = node.filter(|_| r.doc.get(key).is_none())
             && let Some(jitter) = node.default_duration_jitter
@@ -163,6 +180,10 @@ impl OptionalKeys {
             r.effective.push(EffectiveSetting { key: key.into(), value: jitter.into(), origin });
         }
         keys
+    }
+
+    pub(crate) fn charges_computation(&self) -> bool {
+        self.top_level.computation == ComputationSetting::Charged
     }
 
     /// The keys in `[cluster.config]`, with this seed's choices.
@@ -235,11 +256,7 @@ fn read_present_keys<S: Settings>(
     section: &str,
     others: &[SettingField],
 ) -> S {
-    let mut fields = fields_except::<S>(others);
-    fields.iter_mut().for_each(|field| field.default = "");
-    let mut settings = S::default();
-    r.read_fields(section, "", &fields, &mut |name, text| settings.set(name, text));
-    settings
+    host::internal::read_if_present(r, section, "", fields_except::<S>(others))
 }
 
 fn fields_except<S: Settings>(others: &[SettingField]) -> Vec<SettingField> {

@@ -6,6 +6,7 @@
 //! | `network` | links, connections and listeners |
 //! | `storage` | files, page caches, block devices and file locks |
 //! | `cpus` | cores and threads |
+//! | `computation` | the measured costs of programs |
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
 //! | `names` | the names and addresses of hosts, and faults on lookups |
@@ -21,6 +22,7 @@
 //! events, ends requests and tasks, and boots, pauses and crashes hosts (see `lifecycle`).
 
 mod clocks;
+mod computation;
 mod cpus;
 mod dedup;
 mod env;
@@ -55,6 +57,7 @@ use crate::Time;
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
 
 use clocks::Clocks;
+pub(crate) use computation::Computation;
 use cpus::Cpus;
 pub(crate) use cpus::{CpuStealSpec, HoldRule};
 pub(crate) use env::Env;
@@ -87,6 +90,7 @@ pub struct World {
     pub(crate) network: Network,
     pub(crate) storage: Storage,
     pub(crate) cpus: Cpus,
+    pub(crate) computation: Computation,
     pub(crate) clocks: Clocks,
     pub(crate) memory: Memory,
     pub(crate) names: HostNames,
@@ -103,6 +107,7 @@ impl World {
             network: Network::new(&env),
             storage: Storage::new(&mut env),
             cpus: Cpus::new(&mut env),
+            computation: Computation::default(),
             clocks: Clocks::new(&env, wall_base_ns),
             memory: Memory::new(&env),
             names: HostNames::default(),
@@ -207,6 +212,9 @@ impl World {
                 self.cpus.cancel_work(&mut self.env, freed.host, thread, ticket);
             }
             self.cpus.release_thread_holds(&mut self.env, freed.host, thread, freed.task, 1);
+        }
+        if let Some(WaitReason::Computation(lane)) = freed.wait_reason {
+            self.cpus.cancel_computation(&mut self.env, freed.host, lane, ticket);
         }
         if let Some(WaitReason::Recv(end)) = freed.wait_reason {
             self.network.cancel_recv(end, ticket);

@@ -52,6 +52,7 @@ fn describe_wait(world: &World, request: PendingRequest) -> String {
         WaitReason::Join(task) => format!("task {}", world.env.scheduler.task_name(task)),
         WaitReason::Sleep(_) => "a timer".into(),
         WaitReason::ClockJump => "a step of the clock".into(),
+        WaitReason::Computation(_) => "the computation of a program".into(),
         WaitReason::Delay => "a delay".into(),
         WaitReason::Disk => "the disk".into(),
         WaitReason::Connect => "a connection".into(),

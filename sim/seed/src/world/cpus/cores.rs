@@ -135,25 +135,25 @@ impl Cores {
         }
     }
 
-    /// Suspends the work of a host that has `threads` threads, without losing its progress.
-    pub fn freeze(&mut self, env: &mut Env, host: usize, threads: u32) {
+    /// Suspends the work of a host that has these `threads`, without losing its progress.
+    pub fn freeze(&mut self, env: &mut Env, host: usize, threads: impl Iterator<Item = u32>) {
         let now = env.now();
         if !self.is_shared_by_hosts {
             return self.run_queue(host).freeze(now);
         }
-        for thread in 0..threads {
+        for thread in threads {
             self.run_queue(host).freeze_key(now, run_queue_key(host, thread));
         }
         self.advance(env, host);
     }
 
     /// Undoes one [`Cores::freeze`].
-    pub fn thaw(&mut self, env: &mut Env, host: usize, threads: u32) {
+    pub fn thaw(&mut self, env: &mut Env, host: usize, threads: impl Iterator<Item = u32>) {
         let now = env.now();
         if !self.is_shared_by_hosts {
             return self.run_queue(host).thaw(now);
         }
-        for thread in 0..threads {
+        for thread in threads {
             self.run_queue(host).thaw_key(now, run_queue_key(host, thread));
         }
         self.advance(env, host);

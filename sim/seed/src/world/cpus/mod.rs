@@ -4,6 +4,9 @@
 //! `Thread::run_job` holds the thread from its submission until its job has run, and meanwhile
 //! competes for the cores in quanta. `Thread::block_on` holds the thread without a core.
 //!
+//! The threads of a program all run in one task, so they hold no thread here. Their charged
+//! computation competes for the cores in *lanes*, one for each that computes at the same time.
+//!
 //! A fault can stall one thread, or steal a fraction of the quanta. The random choice to steal a
 //! quantum is keyed by the plan entry, the host, the thread's name and the quantum's number. A task
 //! that is woken in a stolen quantum waits until the quantum ends, and work runs at the remaining
@@ -17,6 +20,7 @@ mod thread;
 
 use host::Work;
 use host::backend::Ticket;
+use host::internal::computation::COMPUTATION_WORK;
 use host::unit::Ratio;
 use host::{invariant, model_bug};
 use xxhash_rust::xxh3::xxh3_64;
@@ -52,6 +56,18 @@ struct HostThreads {
     /// The hashes of the names of stalled threads.
     stalled_name_hashes: ActiveFaultValues<u64>,
     program_holds: ProgramHolds,
+    /// The number of lanes that the current boot has used.
+    lane_count: u32,
+}
+
+/// The id under which the cores know lane 0. The ids of threads are below it.
+const FIRST_LANE_ID: u32 = 1 << 15;
+
+impl HostThreads {
+    /// The ids of all threads and lanes.
+    fn ids(&self) -> impl Iterator<Item = u32> + use<> {
+        (0..self.threads.len() as u32).chain(FIRST_LANE_ID..FIRST_LANE_ID + self.lane_count)
+    }
 }
 
 /// The threads and cores of all hosts.
@@ -172,6 +188,36 @@ impl Cpus {
         Some(ticket)
     }
 
+    /// Gives a core to the program's thread `name` for `demand_ns`.
+    pub fn submit_computation(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        lane: u16,
+        name: &str,
+        demand_ns: u64,
+    ) -> Ticket {
+        invariant!(u32::from(lane) < FIRST_LANE_ID, "a host has more lanes than threads");
+        let lane_count = &mut self.threads_by_host[host].lane_count;
+        *lane_count = (*lane_count).max(u32::from(lane) + 1);
+        env.stats.record_cpu_work_kind(COMPUTATION_WORK);
+        let ticket = env.scheduler.open_request(host, WaitReason::Computation(lane));
+        env.trace(|tracer| tracer.add_work(ticket, name, COMPUTATION_WORK, demand_ns));
+        self.cores.submit_work(env, host, FIRST_LANE_ID + u32::from(lane), ticket, demand_ns);
+        ticket
+    }
+
+    /// Drops the computation of a thread that was killed.
+    pub(super) fn cancel_computation(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        lane: u16,
+        ticket: Ticket,
+    ) {
+        self.cores.cancel_work(env, host, FIRST_LANE_ID + u32::from(lane), ticket);
+    }
+
     /// Holds a thread, and no core, until the request is freed.
     pub fn block_thread(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
         self.acquire_thread(env, host, thread);
@@ -231,12 +277,12 @@ impl Cpus {
 
     /// Suspends the host's CPU work without losing its progress. Calls nest.
     pub(super) fn freeze(&mut self, env: &mut Env, host: usize) {
-        self.cores.freeze(env, host, self.threads_by_host[host].threads.len() as u32);
+        self.cores.freeze(env, host, self.threads_by_host[host].ids());
     }
 
     /// Undoes one [`Cpus::freeze`].
     pub(super) fn thaw(&mut self, env: &mut Env, host: usize) {
-        self.cores.thaw(env, host, self.threads_by_host[host].threads.len() as u32);
+        self.cores.thaw(env, host, self.threads_by_host[host].ids());
     }
 
     /// Wakes the tasks that could not run, unless the process is still stopped.
@@ -254,6 +300,7 @@ impl Cpus {
     pub(super) fn end_process(&mut self, env: &mut Env, host: usize) {
         self.program_holds(host).end_process();
         self.threads_by_host[host].threads.clear();
+        self.threads_by_host[host].lane_count = 0;
         self.cores.cancel_host_work(env, host);
     }
 

@@ -24,6 +24,8 @@ pub(crate) enum WaitReason {
     Recv(usize),
     /// Holds a thread while its work runs on a core.
     CpuWork(u32),
+    /// A core for the thread of a program, which has this lane.
+    Computation(u16),
     /// Holds a thread while its task waits for something else.
     BlockedThread(u32),
     StopRequest,
@@ -39,7 +41,9 @@ impl WaitReason {
             WaitReason::Delay => RequestKind::Queued(Wait::Computing),
             WaitReason::Disk => RequestKind::Queued(Wait::DiskQueue),
             WaitReason::Connect => RequestKind::Queued(Wait::Network),
-            WaitReason::CpuWork(_) => RequestKind::Queued(Wait::CoreQueue),
+            WaitReason::CpuWork(_) | WaitReason::Computation(_) => {
+                RequestKind::Queued(Wait::CoreQueue)
+            }
             WaitReason::GarbageCollection => RequestKind::Queued(Wait::GarbageCollection),
             WaitReason::Recv(_) => RequestKind::Receive,
             _ => RequestKind::Other,

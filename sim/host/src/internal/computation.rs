@@ -1,0 +1,29 @@
+//! What a simulated host offers to the kernel of its Linux programs for the time that they compute.
+
+use std::time::Duration;
+
+use crate::backend::Ticket;
+
+/// The kind of work under which a run lists the computation that it has charged.
+pub const COMPUTATION_WORK: &str = "program_computation";
+
+/// A computation of this length can delay a heartbeat, so reports mention it.
+pub const LONG_COMPUTATION: Duration = Duration::from_millis(100);
+
+/// The costs of computation on one host.
+pub trait ComputationService {
+    /// Whether computation takes virtual time.
+    fn is_charged(&self) -> bool;
+
+    /// Returns the virtual CPU time that thread `tid` has to spend before it continues from a stop.
+    /// `unpaid` is the real CPU time that it has used since this last returned a cost. It decides only
+    /// if the run has no stored cost for this stop.
+    fn cost_of_stop(&self, tid: u32, unpaid: Duration) -> Option<Duration>;
+
+    /// Completes once one of the host's cores has run the thread `name` for `cost`. Threads that
+    /// compute concurrently need different `lane`s, which are numbered from 0.
+    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket;
+
+    /// Makes `text` the run's warning of computation that was not charged, unless another was longer.
+    fn warn_of_ignored(&self, length: Duration, text: &str);
+}

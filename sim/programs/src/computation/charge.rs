@@ -1,0 +1,181 @@
+//! Measures the CPU time of threads, and charges it as virtual time on the host's cores.
+//!
+//! A thread pays before it does anything that others or it itself could notice the time by: a syscall,
+//! or a read of a clock. Both therefore stop it, even where they would otherwise stay in the process.
+//! What is measured only goes to the run, which may have a stored cost instead. Nothing here may depend
+//! on it in any other way.
+//!
+//! Not modelled: a lock that is taken and released within one burst is free while the thread pays.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::time::Duration;
+
+use events::ComputationEvent;
+use host::NoteKind;
+use host::backend::OpFuture;
+use host::internal::computation::LONG_COMPUTATION;
+
+use super::service;
+use crate::context::Context;
+use crate::tracer::sys;
+
+/// No machine was seen to need more of a thread's CPU time for a ptrace stop.
+const STOP_OVERHEAD_MAX: Duration = Duration::from_micros(20);
+/// How much the estimate of the overhead moves with each stop.
+const STOP_OVERHEAD_STEP: Duration = Duration::from_nanos(20);
+/// It moves down this many times as fast as up, so it settles at the lower quartile.
+const STOP_OVERHEAD_DOWN_STEPS: u32 = 3;
+
+/// The CPU time that a ptrace stop costs the thread, and that it would not use on a real machine.
+///
+/// Most bursts of any program are tiny, so the estimate is a low quantile of all. It is not the minimum,
+/// because the overhead varies severalfold with the caches and the other load of the real machine.
+pub(super) struct StopOverhead(Cell<Duration>);
+
+impl Default for StopOverhead {
+    fn default() -> StopOverhead {
+        StopOverhead(Cell::new(STOP_OVERHEAD_MAX / 4))
+    }
+}
+
+impl StopOverhead {
+    /// Returns what remains of `measured` without the overhead of its `stops`.
+    fn subtract_from(&self, measured: Duration, stops: u32) -> Duration {
+        let overhead = self.0.get();
+        if stops == 1 && measured < overhead {
+            self.0.set(overhead.saturating_sub(STOP_OVERHEAD_DOWN_STEPS * STOP_OVERHEAD_STEP));
+        } else if stops == 1 {
+            self.0.set(STOP_OVERHEAD_MAX.min(overhead + STOP_OVERHEAD_STEP));
+        }
+        measured.saturating_sub(overhead * stops)
+    }
+}
+
+/// Says which lanes are in use. A host has far fewer threads than a `u16` can count.
+#[derive(Default)]
+pub(super) struct Lanes(RefCell<Vec<bool>>);
+
+/// Frees the lane also if the thread is killed while it pays.
+struct Lane<'a> {
+    lanes: &'a Lanes,
+    index: usize,
+}
+
+impl Lanes {
+    fn take_lowest(&self) -> Lane<'_> {
+        let mut is_used = self.0.borrow_mut();
+        let index = is_used.iter().position(|is_used| !is_used).unwrap_or_else(|| {
+            is_used.push(false);
+            is_used.len() - 1
+        });
+        is_used[index] = true;
+        Lane { lanes: self, index }
+    }
+}
+
+impl Drop for Lane<'_> {
+    fn drop(&mut self) {
+        self.lanes.0.borrow_mut()[self.index] = false;
+    }
+}
+
+/// The real CPU time of the thread since its process was last measured. Only one thread runs at a
+/// time, so the process's clock will do; Linux does not let us read that of another process's thread.
+///
+/// It includes the syscalls that the real kernel has executed, such as a `fork` that copies page tables.
+fn measure(ctx: &Context) -> Duration {
+    let now = sys::cpu_time(ctx.process().host_pid);
+    let measured = now.saturating_sub(ctx.process().computation.measured_until.replace(now));
+    let stops = ctx.thread.tracee.take_stop_count();
+    ctx.machine.computation.stop_overhead.subtract_from(measured, stops)
+}
+
+/// Returns what a thread that has just stopped must [`pay`] before it continues.
+pub fn cost_of_stop(ctx: &Context) -> Option<Duration> {
+    if !ctx.machine.computation.is_charged() {
+        return None;
+    }
+    let unpaid = &ctx.thread.computation.unpaid;
+    unpaid.set(unpaid.get() + measure(ctx));
+    ctx.process().computation.stop_count.update(|count| count + 1);
+    let cost = service(ctx)?.cost_of_stop(ctx.thread.tid, unpaid.get())?;
+    unpaid.take();
+    Some(cost)
+}
+
+/// Forgets the time that the thread has spun in this turn, after it had computed for `computed`. The
+/// pause that follows stands for the spinning.
+pub fn on_spinning(ctx: &Context, computed: Duration) {
+    if ctx.machine.computation.is_charged() {
+        ctx.thread.computation.unpaid.update(|unpaid| unpaid + measure(ctx).min(computed));
+    }
+}
+
+/// If the thread has stopped only to pay before it reads a clock, makes it repeat that read. Returns
+/// whether it has.
+pub fn retry_if_clock_read(ctx: &Context) -> io::Result<bool> {
+    if !ctx.machine.computation.is_charged() {
+        return Ok(false);
+    }
+    let tracee = &ctx.thread.tracee;
+    let pages = ctx.process().address_space().pages;
+    let function = pages.clock_function(tracee.syscall().0, tracee.syscall_address());
+    let Some(function) = function.filter(|_| ctx.machine.shared_pages.is_read_withheld()) else {
+        return Ok(false);
+    };
+    // The function has changed neither its arguments nor the stack pointer.
+    tracee.jump_from_syscall(function)?;
+    Ok(true)
+}
+
+/// Waits until a core has run the thread for `cost`.
+pub async fn pay(ctx: &Context, cost: Duration) {
+    let Context { machine, thread } = ctx;
+    let Some(service) = service(ctx) else { return };
+    let name = thread.name.borrow().clone();
+    let is_long = cost >= LONG_COMPUTATION;
+    if is_long {
+        let ms = cost.as_millis() as u64;
+        machine.host.emit(ComputationEvent::Begins { thread: name.clone(), ms });
+    }
+    let stop_count = ctx.process().computation.stop_count.get();
+    let lane = machine.computation.lanes.take_lowest();
+    let ticket = service.submit_computation(lane.index as u16, &name, cost);
+    let _ = OpFuture::from_ticket(machine.host.raw_backend().clone(), ticket).await;
+    // CPU timers expire after the next syscall, because their signal could end the thread.
+    ctx.count_cpu_time(cost);
+    if is_long && ctx.process().computation.stop_count.get() != stop_count {
+        let text = format!(
+            "whether the thread `{name}` holds a lock, such as Python's GIL, during a long \
+             computation: the other threads of its process kept running"
+        );
+        machine.host.note(NoteKind::Unchecked, &text);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_overhead_of_stops_is_not_charged_and_work_between_them_is() {
+        let overhead = StopOverhead::default();
+        let micros = Duration::from_micros;
+        // Stops cost 9 to 11 us, and every fourth follows 100 us of work.
+        let burst =
+            |index: u64| micros(9 + index % 3 + if index.is_multiple_of(4) { 100 } else { 0 });
+        let charged: Duration = (0..40_000).map(|i| overhead.subtract_from(burst(i), 1)).sum();
+        assert!((micros(1_000_000)..micros(1_050_000)).contains(&charged), "{charged:?}");
+    }
+
+    #[test]
+    fn a_freed_lane_is_used_again() {
+        let lanes = Lanes::default();
+        let first = lanes.take_lowest();
+        let second = lanes.take_lowest();
+        assert_eq!((first.index, second.index), (0, 1));
+        drop(first);
+        assert_eq!(lanes.take_lowest().index, 0);
+    }
+}

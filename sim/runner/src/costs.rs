@@ -1,0 +1,129 @@
+//! The files with the costs that runs with `computation = "charged"` have measured. A command that
+//! replays such a run names its file with `--set costs=FILE`.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use seed::internal::{MeasuredCosts, StoredCosts, costs_of_run, costs_path, with_costs};
+use seed::scenario::Scenario;
+
+use crate::aimed_run::AIM_KEY;
+use crate::changes::RunOverrides;
+use crate::error::Error;
+use crate::external_programs::external_programs_hash;
+use crate::files::{prepare_output_path, relative_to_cwd, write_atomically};
+use crate::hash::{scenario_digest, short_hash};
+use crate::saved_plans::sanitise_file_name;
+use crate::session::Session;
+
+/// The scenario key that names a costs file.
+pub const COSTS_KEY: &str = "costs";
+/// A second of computation takes at most 100 kB, so this is more than two hours of it.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// A hash of what could make the programs compute differently without making other syscalls, such as a
+/// compression level. The costs notice by themselves where other faults or checks change the run.
+fn inputs_hash(scenario: &Scenario) -> String {
+    let is_input =
+        |key: &str| ![AIM_KEY, COSTS_KEY, "settle"].contains(&key) && !key.starts_with("check.");
+    let programs = external_programs_hash(scenario).unwrap_or_default();
+    short_hash((scenario_digest(scenario, is_input).hex() + &programs).as_bytes())
+}
+
+/// The contents of the file for these costs of `scenario`.
+pub(crate) fn to_file_text(scenario: &Scenario, costs: MeasuredCosts) -> String {
+    StoredCosts { inputs: inputs_hash(scenario), costs }.to_text()
+}
+
+fn read_file(path: &Path) -> Result<StoredCosts, Error> {
+    let read = || -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let text = host::text::transcode_to_utf8(BufReader::new(File::open(path)?))?;
+        text.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    if path.metadata().is_ok_and(|file| file.len() > FILE_BYTES_MAX) {
+        return Err(Error::invalid_at(path, "too large; the limit of a costs file is 1 GiB"));
+    }
+    let bytes = read().map_err(|error| {
+        let mut error = Error::io(path, &error);
+        error.message += "; copy the file from the machine that measured the costs, or omit `costs` \
+                          to measure them again";
+        error
+    })?;
+    StoredCosts::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| Error::invalid_at(path, why))
+}
+
+/// Gives a scenario that has just been loaded the costs in its file, if it names one.
+pub(crate) fn attach_stored_costs(
+    session: &Session,
+    scenario: Scenario,
+) -> Result<Scenario, Error> {
+    let Some(path) = costs_path(&scenario) else { return Ok(scenario) };
+    let stored = read_file(Path::new(&path))?;
+    if stored.inputs != inputs_hash(&scenario) {
+        session.emit_diagnostic(&format!(
+            "warning: {path} has the costs of other settings or programs, so they are measured again\n"
+        ));
+        return Ok(scenario);
+    }
+    Ok(with_costs(&scenario, stored.costs))
+}
+
+/// Saves the costs of a recent run of `scenario`, if it has charged computation. Returns their file:
+/// the scenario's own if that has them all, and otherwise a new one in the state directory.
+pub fn save_costs_of_run(
+    session: &Session,
+    scenario: &Scenario,
+    seed: u64,
+    digest: &str,
+) -> Result<Option<PathBuf>, Error> {
+    save_costs_in(&session.state_dir("costs"), scenario, seed, digest)
+}
+
+/// Like [`save_costs_of_run`], with the directory for a new file.
+pub fn save_costs_in(
+    directory: &Path,
+    scenario: &Scenario,
+    seed: u64,
+    digest: &str,
+) -> Result<Option<PathBuf>, Error> {
+    let Some(costs) = costs_of_run(scenario, seed, digest) else { return Ok(None) };
+    let has_them = |path: &PathBuf| {
+        read_file(path)
+            .is_ok_and(|file| file.costs.contains(&costs) && file.inputs == inputs_hash(scenario))
+    };
+    if let Some(path) = costs_path(scenario).map(PathBuf::from).filter(has_them) {
+        return Ok(Some(path));
+    }
+    // The name depends on the contents, so no later run replaces a file that a command has printed.
+    let text = to_file_text(scenario, costs);
+    let hash = short_hash(text.as_bytes());
+    let name = format!("{}-{seed}-{}.costs", sanitise_file_name(&scenario.name), &hash[..8]);
+    let path = directory.join(name);
+    write_file(&path, &text)?;
+    Ok(Some(path))
+}
+
+pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
+    prepare_output_path(path)?;
+    write_atomically(path, text)
+}
+
+/// Where the directory of a sweep has the costs of its run `number`, if that did not pass.
+pub(crate) fn path_in_sweep(directory: &Path, number: u64) -> PathBuf {
+    directory.join("costs").join(format!("{number}.costs"))
+}
+
+impl RunOverrides {
+    /// These changes, with the costs in `file` if there is one.
+    #[doc(hidden)]
+    pub fn with_costs(&self, file: Option<&Path>) -> RunOverrides {
+        let mut overrides = self.clone();
+        if let Some(file) = file {
+            overrides.settings.retain(|(key, _)| key != COSTS_KEY);
+            overrides.settings.push((COSTS_KEY.into(), relative_to_cwd(file)));
+        }
+        overrides
+    }
+}

@@ -1,0 +1,34 @@
+//! The costs of computation that a simulated node offers to the kernel of its Linux programs.
+
+use std::time::Duration;
+
+use host::NoteKind;
+use host::backend::Ticket;
+use host::internal::computation::ComputationService;
+use host::unit::nanos;
+
+use super::{NEVER_COMPLETING_TICKET, SimBackend};
+use crate::evidence::RunNote;
+
+impl ComputationService for SimBackend {
+    fn is_charged(&self) -> bool {
+        self.with_world(|world| world.computation.is_charged()) == Some(true)
+    }
+
+    fn cost_of_stop(&self, tid: u32, unpaid: Duration) -> Option<Duration> {
+        self.with_world(|w| w.computation.cost_of_stop(&mut w.env, self.host_index, tid, unpaid))?
+    }
+
+    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {
+        let host = self.host_index;
+        self.with_world(|w| w.cpus.submit_computation(&mut w.env, host, lane, name, nanos(cost)))
+            .unwrap_or(NEVER_COMPLETING_TICKET)
+    }
+
+    fn warn_of_ignored(&self, length: Duration, text: &str) {
+        self.with_world(|world| {
+            let warning = RunNote::new(NoteKind::Warning, world.now(), &self.host_name, text);
+            world.computation.warn_of_ignored(length, warning);
+        });
+    }
+}

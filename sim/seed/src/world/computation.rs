@@ -1,0 +1,74 @@
+//! The computation of programs in one run: what it costs if it is charged, and the warning if it is not.
+
+use std::time::Duration;
+
+use host::NoteKind;
+use host::internal::computation::LONG_COMPUTATION;
+
+use super::env::Env;
+use crate::costs::{CostLedger, CostTrace, Stop};
+use crate::evidence::RunNote;
+
+/// Machines differ by less than this factor, so a larger one suggests that the program has changed.
+const STORED_COST_FACTOR_MAX: u32 = 5;
+
+#[derive(Default)]
+pub(crate) struct Computation {
+    /// `None` unless computation is charged.
+    ledger: Option<CostLedger>,
+    has_doubted_stored_costs: bool,
+    longest_ignored: Option<(Duration, RunNote)>,
+}
+
+impl Computation {
+    /// Charges computation, with the costs of `traces` where they apply.
+    pub fn charged(traces: Vec<CostTrace>) -> Computation {
+        Computation { ledger: Some(CostLedger::following(traces)), ..Computation::default() }
+    }
+
+    pub fn is_charged(&self) -> bool {
+        self.ledger.is_some()
+    }
+
+    /// See [`host::internal::computation::ComputationService::cost_of_stop`].
+    pub fn cost_of_stop(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        tid: u32,
+        unpaid: Duration,
+    ) -> Option<Duration> {
+        let ledger = self.ledger.as_mut()?;
+        let stop = Stop { at: env.now(), host: host as u32, tid };
+        let cost = Duration::from_micros(ledger.charge(stop, unpaid.as_micros() as u64));
+        if ledger.is_following() && !self.has_doubted_stored_costs && differ_widely(cost, unpaid) {
+            self.has_doubted_stored_costs = true;
+            let name = env.hosts[host].name().to_string();
+            let text = format!(
+                "the stored costs charge {} ms for a computation on {name} that took {} ms here; if \
+                 the program has changed, run without `costs`",
+                cost.as_millis(),
+                unpaid.as_millis()
+            );
+            env.add_note(&name, NoteKind::Warning, &text, None);
+        }
+        (!cost.is_zero()).then(|| env.profile.scale_computation(cost))
+    }
+
+    pub fn warn_of_ignored(&mut self, length: Duration, warning: RunNote) {
+        if self.longest_ignored.as_ref().is_none_or(|(longest, _)| *longest < length) {
+            self.longest_ignored = Some((length, warning));
+        }
+    }
+
+    /// Adds the warning to the run's notes. Returns the costs, if computation was charged.
+    pub fn finish(&mut self, env: &mut Env) -> Option<CostTrace> {
+        env.notes.extend(self.longest_ignored.take().map(|(_, warning)| warning));
+        self.ledger.take().map(CostLedger::finish)
+    }
+}
+
+fn differ_widely(stored: Duration, measured: Duration) -> bool {
+    let longer = stored.max(measured);
+    longer >= LONG_COMPUTATION && longer > STORED_COST_FACTOR_MAX * stored.min(measured)
+}
