@@ -140,7 +140,7 @@ host::events! {
             thread: String,
             /// The CPU time that it needs, in milliseconds.
             ms: u64,
-        } => Story, "the thread `{thread}` computes for {ms} ms";
+        } => Story, "computes for {ms} ms on the thread `{thread}`";
     }
     impl {
         fn warns(&self) -> bool {

@@ -82,11 +82,9 @@ impl Machine {
     ) -> io::Result<Machine> {
         let program = launch.with_simulated_paths(launch.program.clone());
         let installation = Installation::of(&host);
-        let computation = HostComputation::new(&host, launch);
-        let clock_rng = host.rng("clock reads", program.run);
         Ok(Machine {
-            shared_pages: SharedPages::new(clock_rng, computation.is_charged())?,
-            computation,
+            shared_pages: SharedPages::new(host.rng("clock reads", program.run))?,
+            computation: HostComputation::new(&host, launch),
             scheduler: Scheduler::new(tasks.clone(), host.rng("turns", program.run)),
             watchdog: Watchdog::new(host.rng("spin", program.run)),
             hold_rng: RefCell::new(host.rng("hold steps", program.run)),

@@ -88,7 +88,8 @@ pub fn save_costs_in(
     seed: u64,
     digest: &str,
 ) -> Result<Option<PathBuf>, Error> {
-    let Some(costs) = costs_of_run(scenario, seed, digest) else { return Ok(None) };
+    let costs = costs_of_run(scenario, seed, digest).filter(|costs| !costs.is_empty());
+    let Some(costs) = costs else { return Ok(None) };
     let has_them = |path: &PathBuf| {
         read_file(path)
             .is_ok_and(|file| file.costs.contains(&costs) && file.inputs == inputs_hash(scenario))

@@ -45,6 +45,11 @@ impl MeasuredCosts {
         self.seed
     }
 
+    /// Whether no program has run.
+    pub fn is_empty(&self) -> bool {
+        self.traces.is_empty()
+    }
+
     pub(crate) fn of_seed(seed: u64) -> MeasuredCosts {
         MeasuredCosts { seed, traces: Vec::new() }
     }

@@ -4,6 +4,7 @@ mod assertions;
 mod client_faults;
 pub mod clusters;
 mod compose;
+mod computation;
 mod containers;
 mod cost;
 mod crash;

@@ -18,7 +18,14 @@ pub trait ComputationService {
     /// Returns the virtual CPU time that thread `tid` has to spend before it continues from a stop.
     /// `unpaid` is the real CPU time that it has used since this last returned a cost. It decides only
     /// if the run has no stored cost for this stop.
-    fn cost_of_stop(&self, tid: u32, unpaid: Duration) -> Option<Duration>;
+    ///
+    /// `clock_read` numbers the host's reads of a clock, and is `None` at a syscall. A stop at a read
+    /// may depend on the real machine: unless it has a cost, the run does not count it.
+    fn cost_of_stop(&self, tid: u32, clock_read: Option<u64>, unpaid: Duration)
+    -> Option<Duration>;
+
+    /// The read of a clock at which thread `tid` has to stop, if its next stored cost is at one.
+    fn planned_clock_read(&self, tid: u32) -> Option<u64>;
 
     /// Completes once one of the host's cores has run the thread `name` for `cost`. Threads that
     /// compute concurrently need different `lane`s, which are numbered from 0.

@@ -1,7 +1,10 @@
 //! Measures the CPU time of threads, and charges it as virtual time on the host's cores.
 //!
-//! A thread pays before it does anything that others or it itself could notice the time by: a syscall,
-//! or a read of a clock. Both therefore stop it, even where they would otherwise stay in the process.
+//! A thread pays before each syscall, so the fast path is off. It also has to see its own computation on
+//! the clocks, but a stop at each read would make redis a hundred times slower. So it stops at the first
+//! read after a tick of the watchdog. A cost there is stored with the number of that read, at which a
+//! replay then stops.
+//!
 //! What is measured only goes to the run, which may have a stored cost instead. Nothing here may depend
 //! on it in any other way.
 //!
@@ -91,17 +94,49 @@ fn measure(ctx: &Context) -> Duration {
     ctx.machine.computation.stop_overhead.subtract_from(measured, stops)
 }
 
-/// Returns what a thread that has just stopped must [`pay`] before it continues.
-pub fn cost_of_stop(ctx: &Context) -> Option<Duration> {
+/// Returns what a thread that has just entered a syscall must [`pay`] before that is executed.
+pub fn cost_of_syscall(ctx: &Context) -> Option<Duration> {
     if !ctx.machine.computation.is_charged() {
         return None;
     }
+    ctx.process().computation.syscall_count.update(|count| count + 1);
+    cost_of_stop(ctx, None)
+}
+
+/// Returns what a thread must [`pay`] after [`retry_if_clock_read`].
+pub fn cost_of_clock_read(ctx: &Context) -> Option<Duration> {
+    let cost = cost_of_stop(ctx, Some(ctx.machine.shared_pages.next_clock_read()));
+    if cost.is_none() {
+        plan_clock_stop(ctx);
+    }
+    cost
+}
+
+fn cost_of_stop(ctx: &Context, clock_read: Option<u64>) -> Option<Duration> {
     let unpaid = &ctx.thread.computation.unpaid;
     unpaid.set(unpaid.get() + measure(ctx));
-    ctx.process().computation.stop_count.update(|count| count + 1);
-    let cost = service(ctx)?.cost_of_stop(ctx.thread.tid, unpaid.get())?;
+    let cost = service(ctx)?.cost_of_stop(ctx.thread.tid, clock_read, unpaid.get())?;
     unpaid.take();
     Some(cost)
+}
+
+/// Makes a thread that is about to run stop at the read of a clock where its next stored cost is.
+pub fn plan_clock_stop(ctx: &Context) {
+    if ctx.machine.computation.is_charged()
+        && let Some(read) = service(ctx).and_then(|it| it.planned_clock_read(ctx.thread.tid))
+    {
+        ctx.machine.shared_pages.stop_at_clock_read(read);
+    }
+}
+
+/// Handles a tick of the watchdog, which has interrupted the thread at `address`.
+pub fn on_tick(ctx: &Context, address: u64) {
+    // A clock's function may be between its test of the budget and the decrement.
+    let is_in_vdso = || ctx.process().address_space().pages.code().contains(&address);
+    if ctx.machine.computation.is_charged() && !is_in_vdso() {
+        let pages = &ctx.machine.shared_pages;
+        pages.stop_at_clock_read(pages.next_clock_read());
+    }
 }
 
 /// Forgets the time that the thread has spun in this turn, after it had computed for `computed`. The
@@ -112,16 +147,16 @@ pub fn on_spinning(ctx: &Context, computed: Duration) {
     }
 }
 
-/// If the thread has stopped only to pay before it reads a clock, makes it repeat that read. Returns
-/// whether it has.
+/// If the thread has entered a syscall only because it was to stop at a read of a clock, makes it
+/// repeat that read. Returns whether it has.
 pub fn retry_if_clock_read(ctx: &Context) -> io::Result<bool> {
-    if !ctx.machine.computation.is_charged() {
+    if !ctx.machine.shared_pages.release_clock_reads() {
         return Ok(false);
     }
     let tracee = &ctx.thread.tracee;
     let pages = ctx.process().address_space().pages;
-    let function = pages.clock_function(tracee.syscall().0, tracee.syscall_address());
-    let Some(function) = function.filter(|_| ctx.machine.shared_pages.is_read_withheld()) else {
+    let (number, args) = tracee.syscall();
+    let Some(function) = pages.clock_function(number, args, tracee.syscall_address()) else {
         return Ok(false);
     };
     // The function has changed neither its arguments nor the stack pointer.
@@ -139,13 +174,13 @@ pub async fn pay(ctx: &Context, cost: Duration) {
         let ms = cost.as_millis() as u64;
         machine.host.emit(ComputationEvent::Begins { thread: name.clone(), ms });
     }
-    let stop_count = ctx.process().computation.stop_count.get();
+    let syscall_count = ctx.process().computation.syscall_count.get();
     let lane = machine.computation.lanes.take_lowest();
     let ticket = service.submit_computation(lane.index as u16, &name, cost);
     let _ = OpFuture::from_ticket(machine.host.raw_backend().clone(), ticket).await;
     // CPU timers expire after the next syscall, because their signal could end the thread.
     ctx.count_cpu_time(cost);
-    if is_long && ctx.process().computation.stop_count.get() != stop_count {
+    if is_long && ctx.process().computation.syscall_count.get() != syscall_count {
         let text = format!(
             "whether the thread `{name}` holds a lock, such as Python's GIL, during a long \
              computation: the other threads of its process kept running"

@@ -62,8 +62,8 @@ impl HostComputation {
 pub struct ProcessComputation {
     /// Its real CPU time at the last stop of any of its threads.
     measured_until: Cell<Duration>,
-    /// The number of those stops.
-    stop_count: Cell<u64>,
+    /// The number of its syscalls.
+    syscall_count: Cell<u64>,
 }
 
 /// The state of a thread.

@@ -86,7 +86,9 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
         guards::update(ctx)?;
     }
     fast_path::prepare(ctx);
+    charge::plan_clock_stop(ctx);
     let end = run_until_end(ctx, resume)?;
+    machine.shared_pages.release_clock_reads();
     machine.clocks.count_reads(&machine.shared_pages);
     thread.is_held_in_code.set(matches!(end, TurnEnd::Held));
     let fast_path_calls = fast_path::replay(ctx)?;
@@ -159,13 +161,11 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
         };
         match stop {
             Stop::Syscall if !charge::retry_if_clock_read(ctx)? => return Ok(TurnEnd::Syscall),
-            Stop::Syscall => match charge::cost_of_stop(ctx) {
-                Some(cost) => return Ok(TurnEnd::OwesTime(cost)),
-                None => {
-                    machine.shared_pages.allow_one_read();
-                    watch = TurnWatch::new(machine);
+            Stop::Syscall => {
+                if let Some(cost) = charge::cost_of_clock_read(ctx) {
+                    return Ok(TurnEnd::OwesTime(cost));
                 }
-            },
+            }
             // A tick depends on the real machine, so it must not end the turn or draw a number.
             Stop::Signal(WATCHDOG_SIGNAL) => {
                 affinity::count_tick();

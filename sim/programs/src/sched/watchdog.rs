@@ -20,7 +20,7 @@ use syscalls::Sysno;
 use crate::abi::structs::{SigEvent, itimerspec, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
-use crate::computation::ignored;
+use crate::computation::{charge, ignored};
 use crate::context::Context;
 use crate::machine::Machine;
 use crate::process::Thread;
@@ -114,8 +114,9 @@ impl TurnWatch {
 
     /// Whether the thread seems to time its computation, which then ends only if time passes.
     fn is_timing_itself(&self, machine: &Machine) -> bool {
-        self.clock_reads_left.saturating_sub(machine.shared_pages.clock_reads_left())
-            >= CLOCK_READS_OF_CALIBRATION
+        let reads = self.clock_reads_left.saturating_sub(machine.shared_pages.clock_reads_left());
+        // Charged computation lets time pass by itself.
+        reads >= CLOCK_READS_OF_CALIBRATION && !machine.computation.is_charged()
     }
 
     fn record_state(&mut self, registers: &Registers, vector_registers: &[u8]) {
@@ -207,6 +208,7 @@ impl Watchdog {
         let registers = ctx.thread.tracee.registers()?;
         let cpu_time = sys::cpu_time(ctx.process().host_pid);
         ignored::on_tick(ctx, cpu_time);
+        charge::on_tick(ctx, registers.rip);
         let is_first_tick = watch.first_tick.is_none();
         let (first_cpu_time, first_rsp) =
             *watch.first_tick.get_or_insert((cpu_time, registers.rsp));

@@ -59,7 +59,7 @@ pub fn dispatch(ctx: &Context) {
     let since_ns = ctx.machine.host.virtual_time_ns().unwrap_or_default();
     ctx.thread.syscall_in_progress.set(Some(SyscallInProgress { number, args, since_ns }));
     let caller = ctx.clone();
-    let cost = charge::cost_of_stop(ctx);
+    let cost = charge::cost_of_syscall(ctx);
     let syscall = async move {
         if let Some(cost) = cost {
             Box::pin(charge::pay(&caller, cost)).await;

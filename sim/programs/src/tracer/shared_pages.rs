@@ -38,19 +38,24 @@ struct SharedData {
 pub struct SharedPages {
     file: File,
     mapping: RefCell<MmapRaw>,
-    /// If every read of a clock stops, the budget of reads is here instead of in the pages.
-    withheld_reads: Cell<Option<u64>>,
+    /// The part of the budget of clock reads that the running thread does not see, so that it stops early.
+    withheld_reads: Cell<u64>,
+    /// The number of clock reads once the whole budget is spent.
+    granted_reads: Cell<u64>,
 }
 
 impl SharedPages {
-    /// `rng` determines how long each read of a clock takes. With `stops_at_reads`, each needs
-    /// [`SharedPages::allow_one_read`].
-    pub fn new(mut rng: Rng, stops_at_reads: bool) -> io::Result<SharedPages> {
+    /// `rng` determines how long each read of a clock takes.
+    pub fn new(mut rng: Rng) -> io::Result<SharedPages> {
         let file = File::from(memfd_create("wavetank", MemfdFlags::CLOEXEC)?);
         file.set_len(SHARED_BYTES)?;
         let mapping = RefCell::new(MmapRaw::map_raw(&file)?);
-        let pages =
-            SharedPages { file, mapping, withheld_reads: Cell::new(stops_at_reads.then_some(0)) };
+        let pages = SharedPages {
+            file,
+            mapping,
+            withheld_reads: Cell::new(0),
+            granted_reads: Cell::new(0),
+        };
         pages.with_data(|data| {
             data.clock.random_state = rng.bits();
             data.time_stamp_counter = TimeStampCounter::new(&mut rng);
@@ -78,10 +83,9 @@ impl SharedPages {
             clock.spent_ns = 0;
             counter.next = counter.next.max(now_ns[libc::CLOCK_MONOTONIC as usize]);
             if resets_budget {
-                match self.withheld_reads.get() {
-                    Some(_) => self.withheld_reads.set(Some(READS_PER_UPDATE)),
-                    None => clock.reads_left = READS_PER_UPDATE,
-                }
+                let added = READS_PER_UPDATE.saturating_sub(clock.reads_left);
+                self.granted_reads.update(|reads| reads + added);
+                clock.reads_left = READS_PER_UPDATE;
                 counter.reads_left = STUB_READS_PER_UPDATE;
             }
         });
@@ -98,20 +102,33 @@ impl SharedPages {
     }
 
     pub fn clock_reads_left(&self) -> u64 {
-        self.with_data(|data| data.clock.reads_left)
+        self.with_data(|data| data.clock.reads_left).saturating_add(self.withheld_reads.get())
     }
 
-    /// Whether a thread that has stopped in a clock's function would have got its result there, if
-    /// the budget of reads were not withheld. One that could not use an allowed read needs a syscall.
-    pub fn is_read_withheld(&self) -> bool {
-        let unused = self.with_data(|data| std::mem::take(&mut data.clock.reads_left));
-        unused == 0 && self.withheld_reads.get().is_some_and(|reads| reads > 0)
+    /// The number of the next read of a clock, counted from 1.
+    pub fn next_clock_read(&self) -> u64 {
+        self.granted_reads.get().saturating_sub(self.clock_reads_left()) + 1
     }
 
-    /// Lets the next read of a clock complete without a stop.
-    pub fn allow_one_read(&self) {
-        self.withheld_reads.update(|reads| reads.map(|reads| reads - 1));
-        self.with_data(|data| data.clock.reads_left = 1);
+    /// Makes the running thread stop at the read `number`, unless it stops at an earlier one anyway.
+    pub fn stop_at_clock_read(&self, number: u64) {
+        let Some(allowed) = number.checked_sub(self.next_clock_read()) else { return };
+        self.with_data(|data| {
+            let withheld = data.clock.reads_left.saturating_sub(allowed);
+            data.clock.reads_left -= withheld;
+            self.withheld_reads.update(|reads| reads + withheld);
+        });
+    }
+
+    /// Undoes [`Self::stop_at_clock_read`]. Returns whether the next read would have stopped for that.
+    pub fn release_clock_reads(&self) -> bool {
+        let withheld = self.withheld_reads.take();
+        withheld > 0
+            && self.with_data(|data| {
+                let visible = data.clock.reads_left;
+                data.clock.reads_left = visible.saturating_add(withheld);
+                visible == 0
+            })
     }
 
     /// Raises the budget of `rdtsc` reads for a thread that has just paused for `pause`.

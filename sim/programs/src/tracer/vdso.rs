@@ -14,7 +14,7 @@ use object::{Object, ObjectSymbol};
 use syscalls::Sysno;
 
 use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES, TIME_STAMP_OFFSET};
-use super::{Memory, Tracee, child, fast_path_code, vdso_code};
+use super::{Memory, SyscallArgs, Tracee, child, fast_path_code, vdso_code};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
 
 /// Enough for the arguments and environment of `execve`, which Linux limits to 2 MiB here.
@@ -117,11 +117,14 @@ impl SimulatorPages {
         self.0..self.0 + PAGE_BYTES
     }
 
-    /// The start of the clock's function that makes the syscall `number` at `address`, if it is one.
-    pub fn clock_function(self, number: u64, address: u64) -> Option<u64> {
+    /// The start of the clock's function that makes this syscall at `address`, if it does so only
+    /// because the budget of reads is spent.
+    pub fn clock_function(self, number: u64, args: SyscallArgs, address: u64) -> Option<u64> {
         let offset = match Sysno::new(number as usize)? {
-            Sysno::clock_gettime => vdso_code::CLOCK_GETTIME,
-            Sysno::gettimeofday => vdso_code::GETTIMEOFDAY,
+            Sysno::clock_gettime if matches!(args[0] as u32, 0 | 1 | 4..=7) => {
+                vdso_code::CLOCK_GETTIME
+            }
+            Sysno::gettimeofday if args[0] != 0 && args[1] == 0 => vdso_code::GETTIMEOFDAY,
             Sysno::time => vdso_code::TIME,
             _ => return None,
         };

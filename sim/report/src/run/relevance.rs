@@ -27,6 +27,8 @@ const MINOR_EVENTS_MAX: usize = 30_000;
 const SCORE_MIN: f64 = 1.3;
 /// The most faults, and the most operations, that are shown whatever their scores.
 const PINNED_MAX: usize = 5;
+/// The last long computation of a program is shown if it began at most this long before the failure.
+const COMPUTATION_AGE_MAX_NS: Time = 20_000_000_000;
 /// The factors by which a selected event lowers the score of events of its kind, on its host and on others.
 const SAME_HOST_DECAY: f64 = 0.62;
 const OTHER_HOST_DECAY: f64 = 0.8;
@@ -163,6 +165,11 @@ impl Query<'_> {
             line.word == "power_lost" && self.power_losses.iter().any(|at| is_at(line, *at))
         };
         pinned.extend((0..past.len()).filter(|at| is_loss(&past[*at])).take(PINNED_MAX));
+        // It shares no term with the violation, and may have begun long before.
+        let is_recent_computation = |line: &RunTraceLine| {
+            line.word == "computes" && line.at + COMPUTATION_AGE_MAX_NS >= self.failed_at
+        };
+        pinned.extend(past.iter().rposition(is_recent_computation));
         pinned
     }
 }

@@ -8,6 +8,7 @@ use host::internal::computation::ComputationService;
 use host::unit::nanos;
 
 use super::{NEVER_COMPLETING_TICKET, SimBackend};
+use crate::costs::Stop;
 use crate::evidence::RunNote;
 
 impl ComputationService for SimBackend {
@@ -15,8 +16,24 @@ impl ComputationService for SimBackend {
         self.with_world(|world| world.computation.is_charged()) == Some(true)
     }
 
-    fn cost_of_stop(&self, tid: u32, unpaid: Duration) -> Option<Duration> {
-        self.with_world(|w| w.computation.cost_of_stop(&mut w.env, self.host_index, tid, unpaid))?
+    fn cost_of_stop(
+        &self,
+        tid: u32,
+        clock_read: Option<u64>,
+        unpaid: Duration,
+    ) -> Option<Duration> {
+        self.with_world(|world| {
+            let stop = Stop { at: world.now(), host: self.host_index as u32, tid, clock_read };
+            world.computation.cost_of_stop(&mut world.env, stop, unpaid)
+        })?
+    }
+
+    fn planned_clock_read(&self, tid: u32) -> Option<u64> {
+        self.with_world(|world| {
+            let at = world.now();
+            let turn = Stop { at, host: self.host_index as u32, tid, clock_read: None };
+            world.computation.planned_clock_read(turn)
+        })?
     }
 
     fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {

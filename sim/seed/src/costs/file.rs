@@ -5,13 +5,14 @@
 //! seed 3
 //! inputs 5d1f0a9c27e3b846
 //! trace 2
-//! 41 1204500 0 812 3071
-//! 7 3080100 1 97 0
+//! 41 1204500 0 812 0 3071
+//! 7 3080100 1 97 5310 4022
 //! end
 //! ```
 //!
 //! A `trace` line has the number of its entries. An entry has the stops and the virtual nanoseconds
-//! since the previous entry, the index of the host, the tid, and the cost in microseconds.
+//! since the previous entry, the index of the host, the tid, the number of the clock read or 0 for a
+//! syscall, and the cost in microseconds.
 
 use std::fmt::{self, Display, Write};
 
@@ -77,9 +78,12 @@ impl StoredCosts {
         for trace in &self.costs.traces {
             _ = writeln!(text, "trace {}", trace.len());
             let mut previous = (0, 0);
-            for CostEntry { number, stop: Stop { at, host, tid }, cost_us } in trace.iter() {
+            for CostEntry { number, stop: Stop { at, host, tid, clock_read }, cost_us } in
+                trace.iter()
+            {
+                let read = clock_read.unwrap_or(0);
                 let stops = number - previous.0;
-                _ = writeln!(text, "{stops} {} {host} {tid} {cost_us}", at - previous.1);
+                _ = writeln!(text, "{stops} {} {host} {tid} {read} {cost_us}", at - previous.1);
                 previous = (*number, *at);
             }
         }
@@ -135,7 +139,7 @@ impl<'a, I: Iterator<Item = (usize, &'a str)>> Lines<I> {
         let mut entries: Vec<CostEntry> = Vec::new();
         for _ in 0..length {
             let entry = |line| parse_entry(line, entries.last());
-            entries.push(self.parse("an entry of five numbers, with a cost below 1 h", entry)?);
+            entries.push(self.parse("an entry of six numbers, with a cost below 1 h", entry)?);
         }
         Ok(entries.into())
     }
@@ -143,10 +147,11 @@ impl<'a, I: Iterator<Item = (usize, &'a str)>> Lines<I> {
 
 fn parse_entry(line: &str, previous: Option<&CostEntry>) -> Option<CostEntry> {
     let numbers: Option<Vec<u64>> = line.split(' ').map(|word| word.parse().ok()).collect();
-    let [stops, elapsed_ns, host, tid, cost_us] = numbers?.try_into().ok()?;
+    let [stops, elapsed_ns, host, tid, read, cost_us] = numbers?.try_into().ok()?;
     let number = previous.map_or(0, |it| it.number).checked_add(stops)?;
     let at = previous.map_or(0, |it| it.stop.at).checked_add(elapsed_ns)?;
-    let stop = Stop { at, host: host.try_into().ok()?, tid: tid.try_into().ok()? };
+    let clock_read = (read > 0).then_some(read);
+    let stop = Stop { at, host: host.try_into().ok()?, tid: tid.try_into().ok()?, clock_read };
     (stops > 0 && cost_us < COST_MAX_US).then_some(CostEntry { number, stop, cost_us })
 }
 
@@ -156,13 +161,12 @@ mod tests {
 
     use super::*;
 
-    const EXAMPLE: &str =
-        "costs 1\nseed 3\ninputs 5d1f\ntrace 2\n41 1204500 0 812 3071\n7 3080100 1 97 0\nend\n";
+    const EXAMPLE: &str = "costs 1\nseed 3\ninputs 5d1f\ntrace 2\n41 1204500 0 812 0 3071\n7 3080100 1 97 53 0\nend\n";
 
     #[test]
     fn entries_are_relative_to_each_other() {
         let stored = StoredCosts::parse(EXAMPLE).unwrap();
-        let second = Stop { at: 4_284_600, host: 1, tid: 97 };
+        let second = Stop { at: 4_284_600, host: 1, tid: 97, clock_read: Some(53) };
         assert_eq!(stored.costs.traces[0][1], CostEntry { number: 48, stop: second, cost_us: 0 });
         assert_eq!(stored.to_text(), EXAMPLE);
         assert_eq!(StoredCosts::parse(&EXAMPLE.replace('\n', " \r\n\r\n")), Ok(stored));
@@ -173,7 +177,7 @@ mod tests {
         let error = |from, to| StoredCosts::parse(&EXAMPLE.replace(from, to)).unwrap_err();
         assert_eq!(error("costs 1", "costs 2"), CostsFileError::NewerFormat(2));
         assert_eq!(error("costs 1", "[plan]"), CostsFileError::OtherKindOfFile);
-        assert_eq!(error("97 0\nend\n", "9"), CostsFileError::Truncated);
+        assert_eq!(error("97 53 0\nend\n", "9"), CostsFileError::Truncated);
         assert!(error("trace 2", "trace 1").to_string().starts_with("line 6: expected `trace"));
         assert!(error("7 3080100", "0 3080100").to_string().starts_with("line 6: expected an"));
     }

@@ -20,6 +20,8 @@ pub(crate) struct Stop {
     pub at: Time,
     pub host: u32,
     pub tid: u32,
+    /// The number of that read on its host, counted from 1 in each boot.
+    pub clock_read: Option<u64>,
 }
 
 #[derive(Default)]
@@ -43,30 +45,54 @@ impl CostLedger {
         invariant!(previous.1 <= stop.at, "a program stopped at an earlier time than before");
         let number = previous.0 + 1;
         let free = CostEntry { number, stop, cost_us: 0 };
-        self.last_stop = Some(free);
-        let next = self.entries.len();
-        self.followed.retain(|trace| match trace.get(next) {
-            Some(entry) if entry.number == number => entry.stop == stop,
-            Some(entry) => entry.number > number && entry.stop.at >= stop.at,
-            None => false,
-        });
-        let entry = if self.followed.is_empty() {
-            self.measure(free, unpaid_us)
+        let entry = if stop.clock_read.is_some() {
+            self.entry_at_clock_read(free, unpaid_us)
         } else {
-            self.followed.iter().map(|trace| trace[next]).find(|entry| entry.number == number)
+            self.last_stop = Some(free);
+            self.entry_at_syscall(free, unpaid_us)
         };
         let Some(entry) = entry else { return 0 };
-        self.followed.retain(|trace| trace[next] == entry);
+        let next = self.entries.len();
+        self.followed.retain(|trace| trace.get(next) == Some(&entry));
         self.entries.push(entry);
+        self.last_stop = Some(free);
         entry.cost_us
     }
 
-    fn measure(&self, free: CostEntry, unpaid_us: u64) -> Option<CostEntry> {
-        if unpaid_us >= COST_MIN_US {
-            return Some(CostEntry { cost_us: unpaid_us, ..free });
+    fn entry_at_syscall(&mut self, free: CostEntry, unpaid_us: u64) -> Option<CostEntry> {
+        let next = self.entries.len();
+        self.followed.retain(|trace| match trace.get(next) {
+            Some(entry) if entry.number == free.number => entry.stop == free.stop,
+            Some(entry) => entry.number > free.number && entry.stop.at >= free.stop.at,
+            None => false,
+        });
+        if self.is_following() {
+            return self.entries_due_at(free.number).next();
         }
         let last_at = self.entries.last().map_or(0, |entry| entry.stop.at);
-        (free.stop.at - last_at >= ENTRY_INTERVAL_MAX_NS).then_some(free)
+        let is_overdue = free.stop.at - last_at >= ENTRY_INTERVAL_MAX_NS;
+        measured(free, unpaid_us).or(is_overdue.then_some(free))
+    }
+
+    /// Another machine may not stop at this read, so it leaves no mark unless it has a cost.
+    fn entry_at_clock_read(&self, free: CostEntry, unpaid_us: u64) -> Option<CostEntry> {
+        if !self.is_following() {
+            return measured(free, unpaid_us);
+        }
+        self.entries_due_at(free.number).find(|entry| entry.stop == free.stop)
+    }
+
+    /// The next entries of the followed traces that are at the stop `number`.
+    fn entries_due_at(&self, number: u64) -> impl Iterator<Item = CostEntry> {
+        let next = self.followed.iter().filter_map(|trace| trace.get(self.entries.len()).copied());
+        next.filter(move |entry| entry.number == number)
+    }
+
+    /// The read of a clock at which a followed trace has its next cost, if that is in this `turn`.
+    pub fn planned_clock_read(&self, turn: Stop) -> Option<u64> {
+        let due = self.entries_due_at(self.last_stop.map_or(0, |last| last.number) + 1);
+        let in_turn = due.filter(|entry| Stop { clock_read: None, ..entry.stop } == turn);
+        in_turn.filter_map(|entry| entry.stop.clock_read).min()
     }
 
     /// Whether the last cost came from a trace.
@@ -87,6 +113,10 @@ impl CostLedger {
     }
 }
 
+fn measured(free: CostEntry, unpaid_us: u64) -> Option<CostEntry> {
+    (unpaid_us >= COST_MIN_US).then_some(CostEntry { cost_us: unpaid_us, ..free })
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -96,17 +126,28 @@ mod tests {
     /// The virtual time before a stop, its thread, and what the real machine measures for it.
     type Step = (Time, u32, u64);
 
+    /// This thread reads a clock instead of making syscalls. It stops there only if the ledger plans
+    /// that, or if a tick has come, which here is whenever an odd time is measured.
+    const CLOCK_READER: u32 = 2;
+
     /// Runs three threads whose costs take virtual time. Returns the cost of each stop, and the trace.
     fn run(steps: &[Step], known: &[CostTrace]) -> (Vec<u64>, CostTrace) {
         let mut ledger = CostLedger::following(known.to_vec());
         let mut unpaid = [0; 3];
         let mut at = 0;
         let mut costs = Vec::new();
-        for (wait, tid, measured) in steps {
+        for (index, (wait, tid, measured)) in (1..).zip(steps) {
             at += wait;
             let unpaid = &mut unpaid[*tid as usize];
             *unpaid += measured;
-            let cost = ledger.charge(Stop { at, host: 0, tid: *tid }, *unpaid);
+            let turn = Stop { at, host: 0, tid: *tid, clock_read: None };
+            let cost = if *tid != CLOCK_READER {
+                ledger.charge(turn, *unpaid)
+            } else if measured % 2 == 1 || ledger.planned_clock_read(turn) == Some(index) {
+                ledger.charge(Stop { clock_read: Some(index), ..turn }, *unpaid)
+            } else {
+                0
+            };
             if cost > 0 {
                 *unpaid = 0;
             }
@@ -146,7 +187,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_trace_replays_on_any_machine(steps in steps(), noise in 0..900_u64) {
+        fn a_trace_replays_on_any_machine(mut steps in steps(), noise in 0..900_u64) {
+            steps.push((0, 0, 0));
             let (costs, trace) = run(&steps, &[]);
             let replay = run(&on_other_machine(&steps, noise), std::slice::from_ref(&trace));
             prop_assert_eq!(replay, (costs, trace));
@@ -163,7 +205,9 @@ mod tests {
             let mut known = Vec::new();
             for (shared, mut rest, is_cut_short) in variants {
                 rest.truncate(if is_cut_short { 0 } else { rest.len() });
-                let steps = [&base[..shared.min(base.len())], &rest].concat();
+                // Like a real run, it ends with a syscall.
+                let mut steps = [&base[..shared.min(base.len())], &rest].concat();
+                while steps.pop_if(|step| step.1 == CLOCK_READER).is_some() {}
                 let (costs, trace) = run(&steps, &known);
                 known.push(trace.clone());
                 runs.push((steps, costs, trace));

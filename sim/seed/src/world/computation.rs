@@ -34,16 +34,14 @@ impl Computation {
     pub fn cost_of_stop(
         &mut self,
         env: &mut Env,
-        host: usize,
-        tid: u32,
+        stop: Stop,
         unpaid: Duration,
     ) -> Option<Duration> {
         let ledger = self.ledger.as_mut()?;
-        let stop = Stop { at: env.now(), host: host as u32, tid };
         let cost = Duration::from_micros(ledger.charge(stop, unpaid.as_micros() as u64));
         if ledger.is_following() && !self.has_doubted_stored_costs && differ_widely(cost, unpaid) {
             self.has_doubted_stored_costs = true;
-            let name = env.hosts[host].name().to_string();
+            let name = env.hosts[stop.host as usize].name().to_string();
             let text = format!(
                 "the stored costs charge {} ms for a computation on {name} that took {} ms here; if \
                  the program has changed, run without `costs`",
@@ -55,6 +53,10 @@ impl Computation {
         (!cost.is_zero()).then(|| env.profile.scale_computation(cost))
     }
 
+    pub fn planned_clock_read(&self, turn: Stop) -> Option<u64> {
+        self.ledger.as_ref()?.planned_clock_read(turn)
+    }
+
     pub fn warn_of_ignored(&mut self, length: Duration, warning: RunNote) {
         if self.longest_ignored.as_ref().is_none_or(|(longest, _)| *longest < length) {
             self.longest_ignored = Some((length, warning));
@@ -64,7 +66,13 @@ impl Computation {
     /// Adds the warning to the run's notes. Returns the costs, if computation was charged.
     pub fn finish(&mut self, env: &mut Env) -> Option<CostTrace> {
         env.notes.extend(self.longest_ignored.take().map(|(_, warning)| warning));
-        self.ledger.take().map(CostLedger::finish)
+        let trace = self.ledger.take()?.finish();
+        if trace.is_empty() {
+            let text = "`computation = \"charged\"` had no effect, because no node ran a program; the \
+                        work of a Rust node has its costs in the profile";
+            env.add_note("", NoteKind::Warning, text, None);
+        }
+        Some(trace)
     }
 }
 
