@@ -5,7 +5,10 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use seed::internal::{MeasuredCosts, StoredCosts, costs_of_run, costs_path, with_costs};
+use seed::doc::EffectiveSetting;
+use seed::internal::{
+    MeasuredCosts, StoredCosts, charges_computation, costs_of_run, costs_path, with_costs,
+};
 use seed::scenario::Scenario;
 
 use crate::aimed_run::AIM_KEY;
@@ -59,6 +62,15 @@ pub(crate) fn attach_stored_costs(
     session: &Session,
     scenario: Scenario,
 ) -> Result<Scenario, Error> {
+    let hides_key =
+        |it: &&EffectiveSetting| it.key.rsplit_once('.').is_some_and(|it| it.1 == COSTS_KEY);
+    let hiding = || scenario.effective.iter().find(hides_key);
+    if let Some(setting) = charges_computation(&scenario).then(hiding).flatten() {
+        return Err(Error::invalid_data(format!(
+            "{}: rename `{}`; with charged computation, `--set {COSTS_KEY}` names the measured costs",
+            setting.origin, setting.key
+        )));
+    }
     let Some(path) = costs_path(&scenario) else { return Ok(scenario) };
     let stored = read_file(Path::new(&path))?;
     if stored.inputs != inputs_hash(&scenario) {

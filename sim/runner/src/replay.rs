@@ -45,7 +45,8 @@ fn build_expect_table(
     digest: &str,
 ) -> Result<ExpectedOutcome, Error> {
     // A plan tests later versions of a program too, so it must not keep the costs of this one.
-    let settings = overrides.settings.iter().filter(|(key, _)| key != COSTS_KEY);
+    let has_costs = seed::internal::costs_path(scenario).is_some();
+    let settings = overrides.settings.iter().filter(|(key, _)| !has_costs || key != COSTS_KEY);
     Ok(ExpectedOutcome {
         check: kind.check.clone(),
         class: kind.class.word().to_string(),

@@ -43,6 +43,7 @@ use seed::scenario::Scenario;
 use serde::{Serialize, Serializer};
 
 use crate::changes::{RunOverrides, split_setting};
+use crate::costs::save_costs_of_run;
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::write_atomically;
@@ -376,6 +377,11 @@ fn replay_saved_plan(
         }
         _ => exit::OK,
     };
+    let costs = if code == exit::OK {
+        None
+    } else {
+        save_costs_of_run(session, &replayer.scenario, outcome.seed, &outcome.digest)?
+    };
     let renewed = policy.renew_envelopes && !stale.is_empty() && reproduced;
     if renewed {
         let expect = ExpectedOutcome {
@@ -399,7 +405,7 @@ fn replay_saved_plan(
         "{} run {}{}",
         session.registry.launch_command(),
         shell_quote(scenario_name),
-        overrides.to_shell_arguments()
+        overrides.with_costs(costs.as_deref()).to_shell_arguments()
     );
     Ok(PlanReplayReport { file, status, stale, renewed, check, why: None, code, again })
 }

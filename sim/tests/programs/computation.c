@@ -15,7 +15,9 @@
 #define PIECES 4000
 
 static sem_t has_work, is_done;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static volatile unsigned long result;
+static volatile int has_finished;
 
 static long now_ms(void) {
     struct timespec now;
@@ -44,6 +46,50 @@ static void *crunch_half(void *unused) {
     return unused;
 }
 
+// Computes, and then reads a clock under the lock, as Python does with the GIL after a call into C.
+static void *crunch_then_lock(void *unused) {
+    crunch(ITERATIONS);
+    pthread_mutex_lock(&lock);
+    now_ms();
+    pthread_mutex_unlock(&lock);
+    usleep(1);
+    has_finished = 1;
+    return unused;
+}
+
+// The turn ends without a syscall, because the thread seems to poll the time stamp counter.
+static void *crunch_then_poll(void *unused) {
+    crunch(ITERATIONS);
+    for (int i = 0; i < 200; i++) __builtin_ia32_rdtsc();
+    usleep(1);
+    has_finished = 1;
+    return unused;
+}
+
+static void *set_flag_soon(void *unused) {
+    usleep(1000);
+    has_finished = 1;
+    return unused;
+}
+
+static void *crunch_briefly(void *unused) {
+    crunch(ITERATIONS / PIECES);
+    return unused;
+}
+
+static void send_heartbeats_during(void *(*job)(void *)) {
+    pthread_t thread;
+    long gap = 0;
+    pthread_create(&thread, NULL, job, NULL);
+    for (long last = now_ms(); !has_finished; last = now_ms()) {
+        usleep(5000);
+        pthread_mutex_lock(&lock);
+        pthread_mutex_unlock(&lock);
+        if (now_ms() - last > gap) gap = now_ms() - last;
+    }
+    printf("longest gap %ld\n", gap);
+}
+
 static void handle_request(char *mode) {
     pthread_t threads[2];
     if (!strcmp(mode, "burst")) {
@@ -56,6 +102,19 @@ static void handle_request(char *mode) {
         }
     } else if (!strcmp(mode, "until_deadline")) {
         for (long end = now_ms() + 200; now_ms() < end;) crunch(ITERATIONS / 1000);
+    } else if (!strcmp(mode, "lock_afterwards")) {
+        send_heartbeats_during(crunch_then_lock);
+    } else if (!strcmp(mode, "poll_afterwards")) {
+        send_heartbeats_during(crunch_then_poll);
+    } else if (!strcmp(mode, "spin_afterwards")) {
+        pthread_create(&threads[0], NULL, set_flag_soon, NULL);
+        crunch(ITERATIONS);
+        while (!has_finished) {}
+    } else if (!strcmp(mode, "short_threads")) {
+        for (int piece = 0; piece < PIECES / 4; piece++) {
+            pthread_create(&threads[0], NULL, crunch_briefly, NULL);
+            pthread_join(threads[0], NULL);
+        }
     } else if (!strcmp(mode, "two_threads")) {
         for (int i = 0; i < 2; i++) pthread_create(&threads[i], NULL, crunch_half, NULL);
         for (int i = 0; i < 2; i++) pthread_join(threads[i], NULL);

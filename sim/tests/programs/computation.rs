@@ -100,6 +100,26 @@ fn the_client_and_the_servers_own_clock_see_charged_computation() {
 }
 
 #[test]
+fn work_on_another_thread_does_not_delay_heartbeats() {
+    let directory = cluster("background", "burst", "");
+    for mode in ["lock_afterwards", "poll_afterwards"] {
+        let output = traced_run(&directory, &format!("{CHARGED} mode={mode}"));
+        let waited = number_after(&output, "client waited");
+        assert!(waited >= 100, "{mode}: {}", output.raw_text);
+        assert!(number_after(&output, "longest gap") < waited / 2, "{mode}: {}", output.raw_text);
+    }
+}
+
+#[test]
+fn work_before_a_spin_or_the_exit_of_a_thread_is_charged() {
+    let directory = cluster("not_lost", "burst", "");
+    for (mode, ms_min) in [("spin_afterwards", 150), ("short_threads", 40)] {
+        let output = traced_run(&directory, &format!("{CHARGED} mode={mode}"));
+        assert!(number_after(&output, "client waited") >= ms_min, "{mode}: {}", output.raw_text);
+    }
+}
+
+#[test]
 fn work_that_a_deadline_limits_ends_on_time_and_replays() {
     let directory = cluster("deadline", "until_deadline", "");
     let output = traced_run(&directory, CHARGED);
@@ -155,6 +175,10 @@ fn mistakes_with_costs_are_named() {
     run(&format!("{CHARGED} costs=x"))
         .assert_exit_and_phrases(74, &["copy the file from the machine"]);
     run(&format!("{CHARGED} costs=s.toml")).assert_exit_and_phrases(65, &["not a costs file"]);
+    let scenario = fs::read_to_string(directory.0.join("s.toml")).unwrap();
+    directory.write_file("s.toml", &format!("vars.costs = 1\n{scenario}"));
+    run("--set costs=2").assert_exit_and_phrases(0, &[]);
+    run(CHARGED).assert_exit_and_phrases(65, &["rename `vars.costs`"]);
     directory
         .run_wavetank(&format!("run cold_start_elects {CHARGED}"))
         .assert_exit_and_phrases(0, &["no node ran a program"]);
@@ -183,7 +207,7 @@ fn threads_compute_in_parallel_only_on_separate_cores() {
         let expected = if cores == 1 { first + second } else { first.max(second) };
         let waited = number_after(&output, "client waited");
         assert!((expected..expected + 200).contains(&waited), "{cores} cores: {}", output.raw_text);
-        output.assert_exit_and_phrases(0, &["holds a lock, such as Python's GIL"]);
+        output.assert_exit_and_phrases(0, &["which locks, such as Python's GIL"]);
     }
 }
 

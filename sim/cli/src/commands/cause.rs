@@ -57,6 +57,9 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Short)?;
     let outcome = run_seed(session, &scenario, &options, "")?;
+    let costs =
+        kernel::internal::save_costs_of_run(session, &scenario, options.seed, &outcome.digest)?;
+    let overrides = args.changes.with_costs(costs.as_deref());
     let interrupt = InterruptHandler::install()?;
     let mut config = CauseSearchConfig::default();
     config.branches_per_instant = args.branches;
@@ -75,7 +78,7 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let interrupted = interrupt.is_stopped();
     print_stdout(&match args.format {
         OutputFormat::Json => report::cause::render_json(&result, &outcome),
-        OutputFormat::Human => report::cause::render_text(&result, &outcome, &args.changes),
+        OutputFormat::Human => report::cause::render_text(&result, &outcome, &overrides),
     });
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }

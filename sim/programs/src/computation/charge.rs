@@ -8,9 +8,11 @@
 //! What is measured only goes to the run, which may have a stored cost instead. Nothing here may depend
 //! on it in any other way.
 //!
-//! Not modelled: a lock that is taken and released within one burst is free while the thread pays.
+//! Not modelled: while a thread pays, it holds the locks that it holds at that stop, which need not be
+//! those that it held during the burst.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -21,6 +23,8 @@ use host::internal::computation::LONG_COMPUTATION;
 
 use super::service;
 use crate::context::Context;
+use crate::machine::Machine;
+use crate::process::Thread;
 use crate::tracer::sys;
 
 /// No machine was seen to need more of a thread's CPU time for a ptrace stop.
@@ -29,6 +33,11 @@ const STOP_OVERHEAD_MAX: Duration = Duration::from_micros(20);
 const STOP_OVERHEAD_STEP: Duration = Duration::from_nanos(20);
 /// It moves down this many times as fast as up, so it settles at the lower quartile.
 const STOP_OVERHEAD_DOWN_STEPS: u32 = 3;
+
+/// A thread that exits by itself owes less. One that is killed in a replay may owe more.
+const DEBT_OF_EXITED_MAX: Duration = Duration::from_millis(1);
+/// Another thread that has made no syscall for this long is taken not to care about locks.
+const ACTIVE_THREAD_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The CPU time that a ptrace stop costs the thread, and that it would not use on a real machine.
 ///
@@ -83,8 +92,9 @@ impl Drop for Lane<'_> {
     }
 }
 
-/// The real CPU time of the thread since its process was last measured. Only one thread runs at a
-/// time, so the process's clock will do; Linux does not let us read that of another process's thread.
+/// Returns the real CPU time of the thread since its process was last measured. Only one thread runs at
+/// a time and each turn ends with this, so the process's clock will do. Linux does not let us read that
+/// of another process's thread.
 ///
 /// It includes the syscalls that the real kernel has executed, such as a `fork` that copies page tables.
 fn measure(ctx: &Context) -> Duration {
@@ -94,29 +104,65 @@ fn measure(ctx: &Context) -> Duration {
     ctx.machine.computation.stop_overhead.subtract_from(measured, stops)
 }
 
+/// Adds the CPU time that the thread has used so far to what it owes.
+pub fn add_to_debt(ctx: &Context) {
+    let host = &ctx.machine.computation;
+    if host.is_charged() {
+        let added = measure(ctx) + host.debt_of_exited.take();
+        ctx.thread.computation.unpaid.update(|unpaid| unpaid + added);
+    }
+}
+
+/// Leaves what an exiting thread owes to the next one that runs. A server that starts a thread or a
+/// process for each request would otherwise never pay.
+pub fn on_exit(machine: &Machine, thread: &Thread) {
+    let unpaid = thread.computation.unpaid.take().min(DEBT_OF_EXITED_MAX);
+    machine.computation.debt_of_exited.update(|debt| debt + unpaid);
+}
+
 /// Returns what a thread that has just entered a syscall must [`pay`] before that is executed.
 pub fn cost_of_syscall(ctx: &Context) -> Option<Duration> {
     if !ctx.machine.computation.is_charged() {
         return None;
     }
-    ctx.process().computation.syscall_count.update(|count| count + 1);
+    let process = &ctx.process().computation;
+    process.syscall_count.update(|count| count + 1);
+    if process.last_caller.replace(Some(ctx.thread.tid)).is_some_and(|tid| tid != ctx.thread.tid) {
+        process.last_switch_at.set(Some(ctx.machine.clocks.now()));
+    }
+    add_to_debt(ctx);
     cost_of_stop(ctx, None)
 }
 
 /// Returns what a thread must [`pay`] after [`retry_if_clock_read`].
 pub fn cost_of_clock_read(ctx: &Context) -> Option<Duration> {
-    let cost = cost_of_stop(ctx, Some(ctx.machine.shared_pages.next_clock_read()));
+    add_to_debt(ctx);
+    let read = Some(ctx.machine.shared_pages.next_clock_read());
+    let is_planned = service(ctx)?.planned_clock_read(ctx.thread.tid) == read;
+    let cost = if is_planned || !waits_for_syscall(ctx) { cost_of_stop(ctx, read) } else { None };
     if cost.is_none() {
         plan_clock_stop(ctx);
     }
     cost
 }
 
+/// Whether the thread leaves a long burst unpaid at a read of a clock. Python reads clocks with the GIL,
+/// which it has released for the burst if that was in a C library, and releases again for a syscall that
+/// can block. Paying now would stall the other threads, and so condemn the usual fix of moving such work
+/// to a thread. It happens only once, so that a loop that works until a deadline still ends.
+fn waits_for_syscall(ctx: &Context) -> bool {
+    let thread = &ctx.thread.computation;
+    let is_recent = |at| ctx.machine.host.now().since(at) <= ACTIVE_THREAD_PAUSE_MAX;
+    thread.unpaid.get() >= LONG_COMPUTATION
+        && ctx.process().computation.last_switch_at.get().is_some_and(is_recent)
+        && !thread.has_skipped_clock_read.replace(true)
+}
+
 fn cost_of_stop(ctx: &Context, clock_read: Option<u64>) -> Option<Duration> {
-    let unpaid = &ctx.thread.computation.unpaid;
-    unpaid.set(unpaid.get() + measure(ctx));
-    let cost = service(ctx)?.cost_of_stop(ctx.thread.tid, clock_read, unpaid.get())?;
-    unpaid.take();
+    let thread = &ctx.thread.computation;
+    let cost = service(ctx)?.cost_of_stop(ctx.thread.tid, clock_read, thread.unpaid.get())?;
+    thread.unpaid.take();
+    thread.has_skipped_clock_read.take();
     Some(cost)
 }
 
@@ -129,21 +175,44 @@ pub fn plan_clock_stop(ctx: &Context) {
     }
 }
 
+/// Where the ticks of one turn have found its thread, and what it owed at each.
+#[derive(Default)]
+pub struct Ticks(Vec<(u64, Duration)>);
+
 /// Handles a tick of the watchdog, which has interrupted the thread at `address`.
-pub fn on_tick(ctx: &Context, address: u64) {
+pub fn on_tick(ctx: &Context, address: u64, ticks: &mut Ticks) {
+    if !ctx.machine.computation.is_charged() {
+        return;
+    }
+    if ticks.0.is_empty() {
+        // No loop is at address 0.
+        ticks.0.push((0, ctx.thread.computation.unpaid.get()));
+    }
+    add_to_debt(ctx);
+    ticks.0.push((address, ctx.thread.computation.unpaid.get()));
     // A clock's function may be between its test of the budget and the decrement.
-    let is_in_vdso = || ctx.process().address_space().pages.code().contains(&address);
-    if ctx.machine.computation.is_charged() && !is_in_vdso() {
+    if !ctx.process().address_space().pages.code().contains(&address) {
         let pages = &ctx.machine.shared_pages;
         pages.stop_at_clock_read(pages.next_clock_read());
     }
 }
 
-/// Forgets the time that the thread has spun in this turn, after it had computed for `computed`. The
-/// pause that follows stands for the spinning.
-pub fn on_spinning(ctx: &Context, computed: Duration) {
+/// Runs the watchdog's `proof` without charging the thread for its single steps.
+pub fn excluding<T>(ctx: &Context, proof: impl FnOnce() -> T) -> T {
+    add_to_debt(ctx);
+    let result = proof();
     if ctx.machine.computation.is_charged() {
-        ctx.thread.computation.unpaid.update(|unpaid| unpaid + measure(ctx).min(computed));
+        measure(ctx);
+    }
+    result
+}
+
+/// Forgets the time since the last tick that found the thread outside the loop in which it spins. The
+/// pause that follows stands for that.
+pub fn on_spinning(ctx: &Context, instructions: &BTreeSet<u64>, ticks: &Ticks) {
+    let last_outside = ticks.0.iter().rposition(|(address, _)| !instructions.contains(address));
+    if let Some(index) = last_outside.filter(|index| index + 1 < ticks.0.len()) {
+        ctx.thread.computation.unpaid.set(ticks.0[index].1);
     }
 }
 
@@ -182,8 +251,8 @@ pub async fn pay(ctx: &Context, cost: Duration) {
     ctx.count_cpu_time(cost);
     if is_long && ctx.process().computation.syscall_count.get() != syscall_count {
         let text = format!(
-            "whether the thread `{name}` holds a lock, such as Python's GIL, during a long \
-             computation: the other threads of its process kept running"
+            "which locks, such as Python's GIL, the thread `{name}` holds during a long computation; \
+             other threads waited only for those that it held at its next syscall"
         );
         machine.host.note(NoteKind::Unchecked, &text);
     }

@@ -12,9 +12,10 @@ pub mod serving;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use host::Host;
 use host::internal::computation::ComputationService;
+use host::{Host, Mono};
 
+use crate::abi::Pid;
 use crate::context::Context;
 use crate::launch::Launch;
 
@@ -31,6 +32,8 @@ pub struct HostComputation {
     mode: Mode,
     lanes: charge::Lanes,
     stop_overhead: charge::StopOverhead,
+    /// The real CPU time that threads did not pay for before they exited.
+    debt_of_exited: Cell<Duration>,
     serving: serving::HostActivity,
     /// The longest burst of this boot that was ignored with a warning.
     longest_ignored: Cell<Duration>,
@@ -47,6 +50,7 @@ impl HostComputation {
             },
             lanes: charge::Lanes::default(),
             stop_overhead: charge::StopOverhead::default(),
+            debt_of_exited: Cell::default(),
             serving: serving::HostActivity::default(),
             longest_ignored: Cell::default(),
         }
@@ -64,6 +68,9 @@ pub struct ProcessComputation {
     measured_until: Cell<Duration>,
     /// The number of its syscalls.
     syscall_count: Cell<u64>,
+    /// The thread that made the last one, and when that thread last changed.
+    last_caller: Cell<Option<Pid>>,
+    last_switch_at: Cell<Option<Mono>>,
 }
 
 /// The state of a thread.
@@ -71,6 +78,8 @@ pub struct ProcessComputation {
 pub struct ThreadComputation {
     /// The real CPU time that has not been charged yet.
     unpaid: Cell<Duration>,
+    /// Whether it has read a clock without paying for a long part of that.
+    has_skipped_clock_read: Cell<bool>,
     burst: RefCell<Option<ignored::Burst>>,
     serving: serving::ThreadActivity,
 }

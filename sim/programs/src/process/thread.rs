@@ -11,7 +11,7 @@ use syscalls::Sysno;
 use super::Process;
 use crate::abi::structs::robust_list_head;
 use crate::abi::{Pid, Ptr, SigSet};
-use crate::computation::ThreadComputation;
+use crate::computation::{ThreadComputation, charge};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
 use crate::syscall::fast_path::RecentFiles;
@@ -120,6 +120,7 @@ impl Thread {
     pub(super) fn remove(&self, machine: &Machine) {
         self.process.threads.borrow_mut().remove(&self.tid);
         machine.watchdog.spinning.borrow_mut().remove(&self.tid);
+        charge::on_exit(machine, self);
         machine.scheduler.remove(self.tid);
     }
 

@@ -89,6 +89,10 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
     charge::plan_clock_stop(ctx);
     let end = run_until_end(ctx, resume)?;
     machine.shared_pages.release_clock_reads();
+    if !matches!(end, TurnEnd::Syscall) {
+        // Or the next thread of the process would be charged for this turn.
+        charge::add_to_debt(ctx);
+    }
     machine.clocks.count_reads(&machine.shared_pages);
     thread.is_held_in_code.set(matches!(end, TurnEnd::Held));
     let fast_path_calls = fast_path::replay(ctx)?;
@@ -139,7 +143,9 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
     };
     if let Some(steps) = thread.steps_before_hold.take().filter(|_| signal == Signal::NONE) {
         signal::resend_sigcont(ctx);
-        let Some(stop) = holds::step(ctx, steps)? else { return Ok(TurnEnd::Held) };
+        let Some(stop) = charge::excluding(ctx, || holds::step(ctx, steps))? else {
+            return Ok(TurnEnd::Held);
+        };
         decision = Decision::Handle(stop);
     }
     let is_same_loop = matches!(decision, Decision::Spinning(_));
@@ -153,7 +159,7 @@ fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
             }
             Decision::Handle(stop) => stop,
             Decision::Spinning(spin) => {
-                charge::on_spinning(ctx, watch.time_before_spinning(spin.period));
+                charge::on_spinning(ctx, &spin.instructions, &watch.charged_ticks);
                 return Ok(TurnEnd::Spinning { spin, is_same_loop });
             }
             Decision::LetTimePass(duration) => return Ok(TurnEnd::PreemptedFor(duration)),

@@ -41,8 +41,6 @@ const STEPS_IF_STATIONARY: usize = 400;
 const STATIONARY_STACK_BYTES: u64 = 512;
 /// The largest budget of a proof.
 const STEPS_MAX: usize = 32_768;
-/// A budget of this many iterations proves a loop, wherever in it the proof starts.
-const PERIODS_PER_PROOF: usize = 4;
 /// Extra steps for proving a known loop again, in case it now takes a longer path.
 const REPROOF_EXTRA_STEPS: usize = 32;
 const PREEMPT_AFTER: Duration = Duration::from_secs(2);
@@ -92,8 +90,7 @@ pub struct TurnWatch {
     has_repeated_state: bool,
     /// The host's budget of clock reads at the start.
     clock_reads_left: u64,
-    /// When the last proof failed, since the first tick, and its budget.
-    last_failed_proof: Option<(Duration, usize)>,
+    pub charged_ticks: charge::Ticks,
 }
 
 impl TurnWatch {
@@ -102,14 +99,6 @@ impl TurnWatch {
             clock_reads_left: machine.shared_pages.clock_reads_left(),
             ..TurnWatch::default()
         }
-    }
-
-    /// For how long the thread has certainly computed before it began to spin in a loop of `period`
-    /// instructions: until the last proof that would have found that loop.
-    pub fn time_before_spinning(&self, period: usize) -> Duration {
-        let proof =
-            self.last_failed_proof.filter(|(_, budget)| *budget > PERIODS_PER_PROOF * period);
-        proof.map_or(Duration::ZERO, |(elapsed, _)| elapsed)
     }
 
     /// Whether the thread seems to time its computation, which then ends only if time passes.
@@ -208,7 +197,7 @@ impl Watchdog {
         let registers = ctx.thread.tracee.registers()?;
         let cpu_time = sys::cpu_time(ctx.process().host_pid);
         ignored::on_tick(ctx, cpu_time);
-        charge::on_tick(ctx, registers.rip);
+        charge::on_tick(ctx, registers.rip, &mut watch.charged_ticks);
         let is_first_tick = watch.first_tick.is_none();
         let (first_cpu_time, first_rsp) =
             *watch.first_tick.get_or_insert((cpu_time, registers.rsp));
@@ -225,13 +214,7 @@ impl Watchdog {
         let is_stationary = registers.rsp.abs_diff(first_rsp) <= STATIONARY_STACK_BYTES;
         match watch.step_budget(elapsed, is_stationary) {
             0 => self.last_resort(ctx, elapsed),
-            budget => {
-                let decision = self.probe(ctx, Start::Arbitrary, budget)?;
-                if matches!(decision, Decision::Continue) {
-                    watch.last_failed_proof = Some((elapsed, budget));
-                }
-                Ok(decision)
-            }
+            budget => self.probe(ctx, Start::Arbitrary, budget),
         }
     }
 
@@ -274,7 +257,8 @@ impl Watchdog {
     fn probe(&self, ctx: &Context, start: Start, step_budget: usize) -> io::Result<Decision> {
         let choose = |count: usize| self.rng.borrow_mut().below(count as u64) as usize;
         let before_step = || ctx.machine.debugger.before_instruction(ctx);
-        Ok(match spin::probe(&ctx.thread.tracee, start, step_budget, choose, &before_step)? {
+        let prove = || spin::probe(&ctx.thread.tracee, start, step_budget, choose, &before_step);
+        Ok(match charge::excluding(ctx, prove)? {
             Probe::Inconclusive => Decision::Continue,
             Probe::Stopped(stop) => Decision::Handle(stop),
             Probe::Spinning(spin) => {

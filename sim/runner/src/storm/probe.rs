@@ -6,9 +6,11 @@ use seed::evidence::NoteKind;
 use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 
+use crate::costs::COSTS_KEY;
 use crate::error::Error;
 use crate::internal::run_seed_with_evidence;
 use crate::session::Session;
+use seed::internal::charges_computation;
 
 /// The sizes that are tried, largest first.
 const VALUE_SIZES: [u64; 5] = [128 << 10, 16 << 10, 4 << 10, 1 << 10, 100];
@@ -119,9 +121,14 @@ pub(super) fn probe_server(
     user_settings: &[(String, String)],
 ) -> Result<ProbeReport, Error> {
     let mut crash_settings = None;
+    // Every shard must get the same scenario, and a probe that has failed must fail again.
+    let is_charged = charges_computation(&*session.load_scenario(scenario, user_settings)?);
+    let uncharged = [("computation", "ignored"), (COSTS_KEY, "")]
+        .map(|(key, value)| (key.into(), value.into()));
+    let uncharged: &[(String, String)] = if is_charged { &uncharged } else { &[] };
     let mut report = find_abilities(user_settings, |probe| {
-        let scenario =
-            session.load_scenario(scenario, &[user_settings, &probe.settings()].concat())?;
+        let scenario = session
+            .load_scenario(scenario, &[user_settings, &probe.settings(), uncharged].concat())?;
         let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
         // A server may refuse or misread a request that it was not written for, but a crash is a bug.
         // A later probe is a simpler one.
@@ -131,6 +138,7 @@ pub(super) fn probe_server(
         Ok(run)
     })?;
     report.failing_settings = crash_settings.or(report.failing_settings);
+    report.failing_settings.iter_mut().for_each(|settings| settings.extend_from_slice(uncharged));
     Ok(report)
 }
 

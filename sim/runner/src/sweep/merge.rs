@@ -26,7 +26,7 @@ use super::outcome::{MissingSweepPart, SweepResult};
 use super::rerun;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
-use crate::error::Error;
+use crate::error::{Error, worst_exit_code};
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::seeds::{SeedSet, Shard, parse_seed_range, parse_shard};
 use crate::session::Session;
@@ -76,7 +76,7 @@ pub fn merge_sweeps(
     for (seed, line) in &union.result_lines {
         let result = parse_seed_result(*seed, line)?;
         if charges_computation(scenario) && result.exit_code() != exit::OK {
-            copy_costs(dirs, out, *seed)?;
+            copy_costs(dirs, out, *seed, line)?;
         }
         tally.add(&result);
         observer(SweepEvent::NextSeedResult { result: &result, json: line });
@@ -103,11 +103,17 @@ pub fn merge_sweeps(
     })
 }
 
-/// Copies the costs of a run from the first directory that has them. That is the one whose result
-/// was kept.
-fn copy_costs(dirs: &[PathBuf], out: &Path, number: u64) -> Result<(), Error> {
-    let mut files = dirs.iter().map(|dir| costs::path_in_sweep(dir, number));
-    let Some(file) = files.find(|file| file.is_file()) else { return Ok(()) };
+/// Copies the costs of the run `number` from the directory that has `line` as its result.
+fn copy_costs(dirs: &[PathBuf], out: &Path, number: u64, line: &str) -> Result<(), Error> {
+    let mut dirs: Vec<_> =
+        dirs.iter().filter(|dir| costs::path_in_sweep(dir, number).is_file()).collect();
+    if dirs.len() > 1 {
+        let has_line = |lines: LinesBySeed| lines.get(&number).is_some_and(|it| it == line);
+        dirs.retain(|dir| read_sweep_without_lock(dir).is_ok_and(|(_, lines, _)| has_line(lines)));
+    }
+    let Some(file) = dirs.first().map(|dir| costs::path_in_sweep(dir, number)) else {
+        return Ok(());
+    };
     let text = std::fs::read_to_string(&file).map_err(|error| Error::io(&file, &error))?;
     costs::write_file(&costs::path_in_sweep(out, number), &text)
 }
@@ -213,7 +219,8 @@ fn merge_seed_result(lines: &mut LinesBySeed, seed: u64, text: String) -> Result
             let second = parse_seed_result(seed, &text)?;
             if first.aimed == second.aimed && first.has_charged_computation() {
                 // Each has measured its own costs, so both runs are possible.
-                if first.exit_code() == exit::OK && second.exit_code() != exit::OK {
+                let codes = [first.exit_code(), second.exit_code()];
+                if worst_exit_code(codes) != codes[0] {
                     existing.insert(text);
                 }
             } else if first.aimed == second.aimed {

@@ -348,9 +348,12 @@ impl LockedSweep<'_> {
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         let directory = self.sweep.directory();
+        let has_costs = seed::internal::charges_computation(&loaded_spec.scenario);
         let mut record = |mut result: SeedResult| {
             // First, so that no stored failure lacks its costs.
-            store_costs(&directory, &mut result)?;
+            if has_costs {
+                store_costs(&directory, &mut result)?;
+            }
             let mut state = lock_ignoring_poison(&self.state);
             state.record_result(&result)?;
             is_over.store(state.rejects_results(), Ordering::SeqCst);
@@ -375,9 +378,8 @@ impl LockedSweep<'_> {
 
 /// Moves the costs out of a result, into a file if the run did not pass.
 fn store_costs(directory: &Path, result: &mut SeedResult) -> Result<(), Error> {
-    let Some(text) = result.measured_costs.take() else { return Ok(()) };
     let path = costs::path_in_sweep(directory, result.seed);
-    if result.exit_code() != exit::OK {
+    if let Some(text) = result.measured_costs.take().filter(|_| result.exit_code() != exit::OK) {
         return costs::write_file(&path, &text);
     }
     // An earlier sweep in this directory may have left one.

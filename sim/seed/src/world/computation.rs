@@ -39,7 +39,9 @@ impl Computation {
     ) -> Option<Duration> {
         let ledger = self.ledger.as_mut()?;
         let cost = Duration::from_micros(ledger.charge(stop, unpaid.as_micros() as u64));
-        if ledger.is_following() && !self.has_doubted_stored_costs && differ_widely(cost, unpaid) {
+        // The run that measured the costs may not have stopped at this read of a clock.
+        let is_stored = ledger.is_following() && (stop.clock_read.is_none() || !cost.is_zero());
+        if is_stored && !self.has_doubted_stored_costs && differ_widely(cost, unpaid) {
             self.has_doubted_stored_costs = true;
             let name = env.hosts[stop.host as usize].name().to_string();
             let text = format!(
