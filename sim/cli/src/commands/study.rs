@@ -12,7 +12,7 @@ use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
-use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
+use kernel::study::{LoadedStudy, Study, StudyConfig, StudyResult, ValidatedStudy};
 use report::interrupt::InterruptHandler;
 use report::study::{StudyReport, heat_map_file_name, progress_callback};
 use report::terminal::{ColourMode, print_stderr, print_stdout};
@@ -143,6 +143,7 @@ fn print_result(args: &StudyArgs, result: &StudyResult) -> Result<(), Error> {
         report.build_html_layout().write_html(path)?;
     }
     if args.format == StudyFormat::Csv {
+        report.describe_scale().iter().for_each(|scale| print_stderr(&format!("{scale}\n")));
         result.warnings.iter().for_each(|warning| print_stderr(&format!("warning: {warning}\n")));
     }
     print_stdout(&match args.format {
@@ -176,7 +177,10 @@ fn build_study_config(session: &Session, args: &StudyArgs) -> Result<StudyConfig
     spec.limits = args.limits.clone();
     let machine = args.machine.spec();
     if machine.has_any_option() {
-        let study = spec.load(session)?;
+        // The scenario may load only with `--set`, which may also choose the profile to adjust.
+        let loaded = LoadedStudy::new(session, spec)?;
+        loaded.load_cell_scenario(session, 0)?;
+        let study = Study { sets: loaded.cell_overrides(0), ..loaded.study };
         spec.overrides.splice(..0, machine.study_overrides(session, &study)?);
     }
     config.seeds = args.seeds.clone();

@@ -65,6 +65,17 @@ impl<'a> StudyReport<'a> {
         (!fixed.is_empty()).then(|| format!("Inputs (change with --set): {}", fixed.join(" ")))
     }
 
+    /// Says what the values stand for, if the scenario is a scaled-down model.
+    pub fn describe_scale(&self) -> Option<String> {
+        let scale = self.result.scale;
+        (scale > 1).then(|| {
+            format!(
+                "Hardware and load are scaled down 1:{scale}: a size, a rate or a number of rows \
+                 stands for {scale} times as much, in parameters too. Use --set scale=1 for full size."
+            )
+        })
+    }
+
     pub(super) fn cell_marks(&self, cell: usize) -> String {
         let best = self.recommendations.iter().any(|a| a.recommends(cell));
         let marks = [

@@ -20,8 +20,8 @@ impl StudyReport<'_> {
             self.study.scenario,
             self.format_user_overrides(", ")
         ));
-        if let Some(inputs) = self.describe_fixed_inputs() {
-            page.add_intro(&inputs);
+        for line in [self.describe_scale(), self.describe_fixed_inputs()].iter().flatten() {
+            page.add_intro(line);
         }
         for warning in &self.result.warnings {
             page.add_intro(&format!("Warning: {warning}."));

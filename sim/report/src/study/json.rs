@@ -15,6 +15,8 @@ struct StudyJson<'a> {
     study: &'a str,
     scenario: &'a str,
     seeds: String,
+    /// The factor by which hardware and load are scaled down.
+    scale: u64,
     /// The `--set` options from the command line.
     sets: SettingsJson<'a>,
     /// The unit of each column.
@@ -75,6 +77,7 @@ impl<'a> StudyReport<'a> {
             study: &study.name,
             scenario: &study.scenario,
             seeds: format!("{:?}", result.seed_range),
+            scale: result.scale,
             sets: settings_json(&result.loaded_study.cli_overrides),
             units: columns.map(|(i, c)| (c.name.as_str(), table.unit(study, i))).collect(),
             cells: table.cells.iter().map(|cell| self.cell_json(cell)).collect(),

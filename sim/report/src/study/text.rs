@@ -35,8 +35,8 @@ impl StudyReport<'_> {
         let other = kernel::internal::scenario_override(&self.result.loaded_study);
         let other = other.map_or(String::new(), |name| format!(" (scenario {name})"));
         text.push_str(&format!("  {}{other}\n\n", self.study.title));
-        if let Some(inputs) = self.describe_fixed_inputs() {
-            text.push_str(&format!("{}\n", wrap_text(&inputs, 2, 100)));
+        for line in [self.describe_scale(), self.describe_fixed_inputs()].iter().flatten() {
+            text.push_str(&format!("{}\n", wrap_text(line, 2, 100)));
         }
         for warning in &self.result.warnings {
             text.push_str(&format!("{}\n", wrap_text(&format!("Warning: {warning}."), 2, 100)));

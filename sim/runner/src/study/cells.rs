@@ -117,6 +117,15 @@ impl LoadedStudy {
         scenario.map(Arc::new).map_err(|error| self.describe_error(cell, error))
     }
 
+    /// Returns the factor by which the scenario is scaled down, or 1 if a parameter sets it: the
+    /// table then shows it for each cell.
+    pub(super) fn scale(&self, session: &Session) -> Result<u64, Error> {
+        if self.study.params.iter().flat_map(|param| &param.keys).any(|key| key == "scale") {
+            return Ok(1);
+        }
+        Ok(self.load_cell_scenario(session, 0)?.head.scale)
+    }
+
     /// Attributes an error in a cell's scenario to the line of the study's file or to the flag that
     /// caused it, or else to the cell.
     fn describe_error(&self, cell: usize, error: ScenarioError) -> Error {

@@ -34,6 +34,8 @@ pub struct StudyResult {
     pub lower_bounds: Vec<Vec<usize>>,
     /// For each cell, the total virtual time of its runs' load phases.
     pub load_time_per_cell: Vec<Duration>,
+    /// The factor by which the hardware and load of all cells are scaled down; 1 at full size.
+    pub scale: u64,
     /// Reasons to doubt that the study measured what its author intended.
     pub warnings: Vec<String>,
     /// The worst exit code of the runs that ended early, or 0.
@@ -63,6 +65,7 @@ impl StudyResult {
         keys: &[String],
         seed_range: Range<u64>,
         rows: &RowsByCellAndSeed,
+        scale: u64,
         cli_name: &'static str,
     ) -> StudyResult {
         let columns = &loaded_study.study.columns;
@@ -124,6 +127,7 @@ impl StudyResult {
             loaded_study,
             exclusions,
             seed_range,
+            scale,
             table,
             failed_runs_per_cell,
             failures_by_kind,

@@ -49,6 +49,8 @@ pub struct ValidatedStudy<'a> {
     loaded_study: LoadedStudy,
     /// The hash of each cell's inputs.
     cell_hashes: Vec<String>,
+    /// See [`StudyResult::scale`].
+    scale: u64,
     seeds: Range<u64>,
     results_dir: PathBuf,
 }
@@ -58,10 +60,11 @@ impl<'a> ValidatedStudy<'a> {
     pub fn new(session: &'a Session, config: StudyConfig) -> Result<ValidatedStudy<'a>, Error> {
         let loaded_study = LoadedStudy::new(session, &config.spec)?;
         let cell_hashes = loaded_study.cell_hashes(session)?;
+        let scale = loaded_study.scale(session)?;
         let seeds = config.seeds.clone().unwrap_or(loaded_study.study.seeds.clone());
         let default = || session.state_dir("studies").join(&loaded_study.study.name);
         let results_dir = config.results_dir.clone().unwrap_or_else(default);
-        Ok(ValidatedStudy { session, config, loaded_study, cell_hashes, seeds, results_dir })
+        Ok(ValidatedStudy { session, config, loaded_study, cell_hashes, scale, seeds, results_dir })
     }
 
     /// The study's name.
@@ -138,7 +141,7 @@ impl<'a> ValidatedStudy<'a> {
     fn aggregate(&self, rows: &RowsByCellAndSeed) -> StudyResult {
         let program = self.session.registry.launch_command();
         let study = self.loaded_study.clone();
-        StudyResult::new(study, &self.cell_hashes, self.seeds.clone(), rows, program)
+        StudyResult::new(study, &self.cell_hashes, self.seeds.clone(), rows, self.scale, program)
     }
 
     fn open_store(&self) -> Result<StudyStore, Error> {
