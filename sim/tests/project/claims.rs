@@ -130,10 +130,9 @@ fn simulate_predicted_claims(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> 
 const FITTED_ROW_ONLY_CONSTANTS: [&str; 1] = ["cost.table_write.base"];
 
 /// For each constant, the scenario most likely to show its effect. This only shortens the search.
-const LIKELY_SCENARIO_BY_CONSTANT: [(&str, &str); 7] = [
+const LIKELY_SCENARIO_BY_CONSTANT: [(&str, &str); 6] = [
     ("cost.interpreter.base", "index_lock_never_holds_log"),
     ("cost.kafkajs_record.per_mb", "workers_own_their_machine"),
-    ("cost.snapshot_serialize.base", "snapshot_starves_heartbeat"),
     ("cost.snapshot_serialize.per_mb", "snapshots_cost_all_data"),
     ("cost.table_read.per_mb", "compressed_writes_1mb"),
     ("cost.table_write.per_mb", "compressed_writes_1mb"),

@@ -362,8 +362,8 @@ fn tour_studies_recommend_a_fix_only_if_their_failure_occurs() {
         (
             "snapshot_elections",
             "--profile election_lan --vary election_timeout=150ms..300ms,1s..2s --set \
-             payload=10KB clients=3 snapshot_every=50",
-            "--set snapshot_base=1ms",
+             payload=10KB clients=3 snapshot_every=50 snapshot_per_mb=60ms",
+            "--set keys=4",
         ),
         (
             "wal_bloat",
