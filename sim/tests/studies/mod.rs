@@ -3,6 +3,7 @@
 mod compare;
 mod cut_off;
 mod intervals;
+mod overrides;
 pub mod probe;
 mod study;
 mod tune;
