@@ -32,6 +32,7 @@ mod definition;
 pub mod design;
 mod directory;
 mod exclusion;
+mod extrapolation;
 mod interval;
 mod lower_bounds;
 mod outcome;

@@ -16,6 +16,7 @@ use crate::evidence::CheckEvidence;
 use crate::history::idle::LoadActivity;
 use crate::plan::losses::FinalLoss;
 use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
+use crate::profile::fitted_range::Extrapolation;
 use crate::series::SeriesRecorder;
 use crate::site::ReachedSite;
 pub use crate::verdict::{
@@ -222,6 +223,9 @@ pub struct OutcomeWithEvidence {
     /// Where the time went, if the run had an observer.
     #[doc(hidden)]
     pub breakdown: Option<TimeBreakdown>,
+    /// The fitted constants that the run used far outside their range. Each is also a warning.
+    #[doc(hidden)]
+    pub extrapolations: Vec<Extrapolation>,
 }
 
 #[cfg(not(without_compat))]

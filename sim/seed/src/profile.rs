@@ -6,6 +6,8 @@
 //! (`[cost.snapshot_serialize.base]`) are part of the profile too: node code declares the work, and
 //! the profile sets its cost.
 
+pub(crate) mod fitted_range;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use host::Work;
 use host::settings::{Setting, Settings};
 use host::unit::{DurationRange, Quantiles, Rate, Ratio, Size, nanos};
 
+use self::fitted_range::FittedRange;
 use crate::doc::{LocatedValue, RawValue, SettingsReader};
 pub use crate::model::bursts::FsyncBursts;
 use crate::model::memory::{Collector, MemoryParams};
@@ -203,6 +206,8 @@ pub struct Profile {
     cpu_costs: Vec<(String, CpuCost)>,
     pub(crate) fsync_bursts: FsyncBursts,
     optional: OptionalConstants,
+    /// The ranges of the constants that have one, and still have the value that was fitted.
+    pub(crate) fitted_ranges: Vec<FittedRange>,
 }
 
 impl Profile {
@@ -282,9 +287,25 @@ impl Profile {
         }
         reader.accept_below("profile.claims");
         let is_set = profile_constant_paths(reader);
-        let constants = is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
+        let constants: Vec<Constant> =
+            is_set.iter().map(|path| read_profile_constant(reader, path)).collect();
+        let fitted_ranges = constants.iter().filter_map(|c| read_fitted_range(reader, c)).collect();
         let cpu_costs = cpu_costs.into_iter().collect();
-        Profile { hardware, constants, cpu_costs, fsync_bursts, optional }
+        Profile { hardware, constants, cpu_costs, fsync_bursts, optional, fitted_ranges }
+    }
+}
+
+/// Reads a constant's optional `fitted_range`.
+fn read_fitted_range(reader: &mut SettingsReader<'_>, constant: &Constant) -> Option<FittedRange> {
+    let path = format!("profile.{}", constant.name);
+    let text = reader.read_scalar(&path, "fitted_range")?;
+    match FittedRange::parse(constant, &text) {
+        // The range describes the file's value, not one that replaces it.
+        Ok(range) => (!host::internal::is_set_by_flag(&constant.place)).then_some(range),
+        Err(error) => {
+            reader.add_problem(&format!("{path}.fitted_range"), error.to_string());
+            None
+        }
     }
 }
 

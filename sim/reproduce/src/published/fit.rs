@@ -257,6 +257,7 @@ impl ProfileFit {
     }
 
     /// Returns a profile's text with `value` and `fitted_on` replaced for each fitted constant.
+    /// Its `fitted_range` is removed, because that describes the earlier fit.
     fn rewrite_profile_text(&self, text: &str) -> String {
         let mut out = String::new();
         let mut new_value = None;
@@ -276,6 +277,7 @@ impl ProfileFit {
                 Some(_) if fitted => {
                     out.push_str(&format!("fitted_on = [{}]\n", rows.join(", ")));
                 }
+                Some(_) if line.starts_with("fitted_range =") => {}
                 _ => out.push_str(&format!("{line}\n")),
             }
             skipping = (skipping || new_value.is_some() && fitted) && !line.ends_with(']');
@@ -301,7 +303,8 @@ mod tests {
         let fitted =
             ProfileFit { profile_name, scenario_name, constants, fitted_row_names, trial_count: 3 };
         let text = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"3ms\"\n\
-                    fitted_on = [\n    \"000: A\",\n]\n[clock]\nvalue = \"0\"\n";
+                    fitted_on = [\n    \"000: A\",\n]\nfitted_range = \"1MB\"\n\
+                    [clock]\nvalue = \"0\"\n";
         let expected = "[cores]\nvalue = \"4\"\nfitted_on = []\n[cost.row.per_mb]\nvalue = \"4ms\"\n\
                         fitted_on = [\"000: B\"]\n[clock]\nvalue = \"0\"\n";
         assert_eq!(fitted.rewrite_profile_text(text), expected);

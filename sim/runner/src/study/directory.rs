@@ -160,6 +160,7 @@ mod tests {
             unfired_faults: Vec::new(),
             late_faults: vec!["crash".to_string()],
             cut_off_columns: vec![1],
+            extrapolations: Vec::new(),
             cell: "c0ffee".to_string(),
             seed,
             verdict: Verdict::Fail,

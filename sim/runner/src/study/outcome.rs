@@ -9,6 +9,7 @@ use super::cells::LoadedStudy;
 use super::definition::Constraint;
 use super::directory::RowsByCellAndSeed;
 use super::exclusion::{describe_deciding_lower_bound, find_exclusions, warn_of_late_faults};
+use super::extrapolation::warn_of_extrapolations;
 use super::interval::NO_INTERVAL;
 use super::row::StudyRunRow;
 use crate::error::worst_exit_code;
@@ -123,7 +124,8 @@ impl StudyResult {
         StudyResult {
             lower_bounds,
             load_time_per_cell: runs_by_cell.iter().map(load_time).collect(),
-            warnings: warn_of_late_faults(&runs_by_cell),
+            warnings: [warn_of_late_faults(&runs_by_cell), warn_of_extrapolations(&runs_by_cell)]
+                .concat(),
             loaded_study,
             exclusions,
             seed_range,

@@ -3,7 +3,8 @@
 //! aggregates them after all runs have finished.
 
 use seed::check::MetricUnit;
-use seed::outcome::{FailureClass, NoEffectReason, Outcome, Verdict, exit};
+use seed::internal::Extrapolation;
+use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, exit};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::column::{Column, RawMetric};
@@ -33,6 +34,9 @@ pub struct StudyRunRow {
     /// The indices of the columns that the end of the load or of the run cut off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off_columns: Vec<usize>,
+    /// The fitted constants that the run used far outside their range.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extrapolations: Vec<Extrapolation>,
 }
 
 /// Stores a failure class as its name, and no class as an empty string.
@@ -79,7 +83,8 @@ impl StoredMetrics {
 
 impl StudyRunRow {
     /// Extracts the metrics that `columns` need from the outcome of a run.
-    pub fn of(cell: &str, outcome: &Outcome, columns: &[Column]) -> StudyRunRow {
+    pub fn of(cell: &str, run: &OutcomeWithEvidence, columns: &[Column]) -> StudyRunRow {
+        let outcome = &run.outcome;
         let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
         let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
         let late = outcome.idle.iter().filter(|fault| fault.why == NoEffectReason::Late);
@@ -94,6 +99,7 @@ impl StudyRunRow {
             unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
             late_faults: late.map(|fault| fault.kind.clone()).collect(),
             cut_off_columns: (0..columns.len()).filter(is_cut_off).collect(),
+            extrapolations: run.extrapolations.clone(),
         }
     }
 
@@ -109,6 +115,7 @@ impl StudyRunRow {
             unfired_faults: Vec::new(),
             late_faults: Vec::new(),
             cut_off_columns: Vec::new(),
+            extrapolations: Vec::new(),
         }
     }
 

@@ -72,9 +72,7 @@ pub fn serve_study_requests(
         for seed in seeds {
             let options = Options::seed(seed);
             match try_run(scenario, session.registry, &options, Default::default(), None) {
-                Ok(run) => {
-                    send_response(&StudyRunRow::of(key, &run.outcome, &loaded.study.columns))
-                }
+                Ok(run) => send_response(&StudyRunRow::of(key, &run, &loaded.study.columns)),
                 Err(error) => send_response(&SeedNotRunResponse {
                     seed,
                     unrun: error.to_string(),

@@ -17,6 +17,7 @@ use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
 use crate::plan::losses::FinalLoss;
 use crate::plan::{DrawnFault, Plan, Selector};
+use crate::profile::fitted_range::Extrapolation;
 use crate::registry::Registry;
 use crate::scenario::{Scenario, Symptom};
 use crate::spelling::did_you_mean;
@@ -86,6 +87,9 @@ pub(super) fn build_outcome(
         let text = "no final fault restarted the services, so the missing writes may be waiting for a worker that is stuck";
         evidence.notes.extend([RunNote::new(NoteKind::Hint, virtual_ns, "", text), threads]);
     }
+    let extrapolations = find_extrapolations(scenario, &world, &metrics);
+    let warning = |it: &Extrapolation| RunNote::new(NoteKind::Warning, 0, "", it.to_string());
+    evidence.notes.extend(extrapolations.iter().map(warning));
     let min_acks = plan.min_acks(scenario.min_acks);
     let inconclusive =
         inconclusive_verdict(&evidence, (history.acked_op_count, min_acks), &mut undecided);
@@ -156,7 +160,21 @@ pub(super) fn build_outcome(
         final_loss: FinalLoss(report.final_loss),
         series: Arc::new(std::mem::take(&mut world.env.series)),
         breakdown,
+        extrapolations,
     })
+}
+
+/// Returns the fitted constants that the run used far outside the range of their fit.
+fn find_extrapolations(
+    scenario: &Scenario,
+    world: &World,
+    metrics: &[Measure],
+) -> Vec<Extrapolation> {
+    let jobs_of_kind = |kind: &str| world.env.stats.job_sizes(kind);
+    let ranges = scenario.profile.fitted_ranges.iter();
+    ranges
+        .filter_map(|range| range.extrapolation(jobs_of_kind, metrics, scenario.head.scale))
+        .collect()
 }
 
 /// Returns `Vacuous` or `Unknown` if the run cannot pass. Inserts the reasons at the front of

@@ -1,8 +1,11 @@
 //! Counters for a run's metrics and limits. They do not affect any host.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+
+use host::Work;
 
 use crate::Time;
+use crate::profile::fitted_range::JobSizes;
 
 /// Totals over all hosts.
 #[derive(Clone, Copy, Default)]
@@ -29,7 +32,7 @@ pub(crate) struct RunTotals {
 #[derive(Default)]
 pub(crate) struct RunStats {
     totals: RunTotals,
-    cpu_work_kinds: BTreeSet<&'static str>,
+    jobs_by_work_kind: BTreeMap<&'static str, JobSizes>,
     trace_bytes: u64,
 }
 
@@ -67,8 +70,8 @@ impl RunStats {
         self.totals.refusals_to_serve += 1;
     }
 
-    pub(super) fn record_cpu_work_kind(&mut self, kind: &'static str) {
-        self.cpu_work_kinds.insert(kind);
+    pub(super) fn record_cpu_work(&mut self, work: Work) {
+        self.jobs_by_work_kind.entry(work.kind).or_default().add(work.bytes);
     }
 
     pub fn set_trace_bytes(&mut self, bytes: u64) {
@@ -81,7 +84,12 @@ impl RunStats {
 
     /// The kinds of work that took CPU time, sorted.
     pub fn cpu_work_kinds(&self) -> Vec<&'static str> {
-        self.cpu_work_kinds.iter().copied().collect()
+        self.jobs_by_work_kind.keys().copied().collect()
+    }
+
+    /// The sizes of the jobs of this kind that took CPU time.
+    pub fn job_sizes(&self, kind: &str) -> JobSizes {
+        self.jobs_by_work_kind.get(kind).copied().unwrap_or_default()
     }
 
     pub(super) fn trace_bytes(&self) -> u64 {

@@ -178,7 +178,7 @@ impl Cpus {
         if demand_ns == 0 {
             return None;
         }
-        env.stats.record_cpu_work_kind(work.kind);
+        env.stats.record_cpu_work(work);
         self.acquire_thread(env, host, thread);
         let ticket = env.scheduler.open_request(host, WaitReason::CpuWork(thread));
         env.trace(|tracer| {
