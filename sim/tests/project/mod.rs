@@ -3,6 +3,7 @@
 mod bench_table;
 mod chapter;
 mod claims;
+mod fits;
 mod guide;
 mod installed;
 mod lint;
