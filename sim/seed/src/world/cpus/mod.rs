@@ -200,7 +200,7 @@ impl Cpus {
         invariant!(u32::from(lane) < FIRST_LANE_ID, "a host has more lanes than threads");
         let lane_count = &mut self.threads_by_host[host].lane_count;
         *lane_count = (*lane_count).max(u32::from(lane) + 1);
-        env.stats.record_cpu_work_kind(COMPUTATION_WORK);
+        env.stats.record_cpu_work(Work { kind: COMPUTATION_WORK, bytes: 0 });
         let ticket = env.scheduler.open_request(host, WaitReason::Computation(lane));
         env.trace(|tracer| tracer.add_work(ticket, name, COMPUTATION_WORK, demand_ns));
         self.cores.submit_work(env, host, FIRST_LANE_ID + u32::from(lane), ticket, demand_ns);
