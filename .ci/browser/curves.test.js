@@ -71,7 +71,7 @@ looks(report("lease", 0, "run fsync_stall_loses_lease"), async (page) => {
   assert.ok(tip.includes("fault: disk_stall") && !/n\d: /.test(tip), `no host has the lease: ${tip}`);
 });
 
-looks(report("acks-one", 0, "run spawned_watermark_acks_one"), async (page) => {
+looks(report("acks-one", 0, "run spawned_watermark_acks_one --set wal_commit=notify disk_sync=8ms..9ms"), async (page) => {
   assert.equal((await titles(page))[0], "throughput");
   assert.match(await panel(page, 1).textContent(), /write p50.*\n +9\d% {2}fsync of log\/load/);
 });
