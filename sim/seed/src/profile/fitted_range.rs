@@ -11,7 +11,6 @@ use host::unit::parse_size;
 use serde::{Deserialize, Serialize};
 
 use super::Constant;
-use crate::check::Measure;
 
 /// A size is far outside a range if it is beyond either end by more than this factor.
 const FAR_FACTOR: u64 = 10;
@@ -123,7 +122,7 @@ impl FittedRange {
     pub(crate) fn extrapolation(
         &self,
         jobs_of_kind: impl Fn(&str) -> JobSizes,
-        metrics: &[Measure],
+        metric: impl Fn(&str) -> Option<u64>,
         scale: u64,
     ) -> Option<Extrapolation> {
         let (subject, used) = match &self.size {
@@ -131,7 +130,7 @@ impl FittedRange {
             FittedSize::WeightedMeanJob(kind) => {
                 ("jobs", jobs_of_kind(kind).mean_weighted_by_size()?)
             }
-            FittedSize::Metric(name) => (*name, metrics.iter().find(|m| m.name == *name)?.value),
+            FittedSize::Metric(name) => (*name, metric(name)?),
         };
         let used = used.saturating_mul(scale);
         let is_far = used.saturating_mul(FAR_FACTOR) < self.low
@@ -177,7 +176,6 @@ impl fmt::Display for Extrapolation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::MetricUnit;
 
     fn parse(name: &str, text: &str) -> Result<FittedRange, FittedRangeError> {
         let constant = Constant {
@@ -193,7 +191,7 @@ mod tests {
     fn far_size(name: &str, sizes: &[u64], scale: u64) -> Option<u64> {
         let mut jobs = JobSizes::default();
         sizes.iter().for_each(|size| jobs.add(*size));
-        Some(parse(name, "1000..2000").unwrap().extrapolation(|_| jobs, &[], scale)?.used)
+        Some(parse(name, "1000..2000").unwrap().extrapolation(|_| jobs, |_| None, scale)?.used)
     }
 
     #[test]
@@ -218,9 +216,9 @@ mod tests {
 
     #[test]
     fn a_disk_constant_is_compared_with_disk_usage() {
-        let used = [Measure { name: "disk_used_max", value: 3_000_000, unit: MetricUnit::Bytes }];
+        let used = |metric: &str| (metric == "disk_used_max").then_some(3_000_000);
         let range = parse("disk_sync", "1GB..5GB").unwrap();
-        let text = range.extrapolation(|_| JobSizes::default(), &used, 1).unwrap().to_string();
+        let text = range.extrapolation(|_| JobSizes::default(), used, 1).unwrap().to_string();
         let expected =
             "`disk_sync` was fitted on disk_used_max of 1 GB to 5 GB, but is used for 3 MB";
         assert!(text.starts_with(expected), "{text}");

@@ -171,9 +171,10 @@ fn find_extrapolations(
     metrics: &[Measure],
 ) -> Vec<Extrapolation> {
     let jobs_of_kind = |kind: &str| world.env.stats.job_sizes(kind);
+    let metric = |name: &str| metrics.iter().find(|m| m.name == name).map(|m| m.value);
     let ranges = scenario.profile.fitted_ranges.iter();
     ranges
-        .filter_map(|range| range.extrapolation(jobs_of_kind, metrics, scenario.head.scale))
+        .filter_map(|range| range.extrapolation(jobs_of_kind, metric, scenario.head.scale))
         .collect()
 }
 
