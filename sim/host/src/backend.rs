@@ -420,6 +420,13 @@ pub trait Backend: Send + Sync + 'static {
     fn computation(&self) -> Option<&dyn crate::internal::computation::ComputationService> {
         None
     }
+    /// Completes once one of the host's cores has run the thread `name` of a program for `cost`. Threads
+    /// that compute concurrently need different `lane`s, which are numbered from 0.
+    #[doc(hidden)]
+    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {
+        let _ = (lane, name);
+        self.submit_delay(cost)
+    }
     /// Whether the run waits for this host to report that it is ready.
     #[doc(hidden)]
     fn is_readiness_awaited(&self) -> bool {

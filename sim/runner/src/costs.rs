@@ -15,10 +15,8 @@ use crate::aimed_run::AIM_KEY;
 use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
-use crate::files::{prepare_output_path, relative_to_cwd, write_atomically};
+use crate::files::{prepare_output_path, relative_to_cwd, sanitise_file_name, write_atomically};
 use crate::hash::{scenario_digest, short_hash};
-use crate::saved_plans::sanitise_file_name;
-use crate::session::Session;
 
 /// The scenario key that names a costs file.
 pub const COSTS_KEY: &str = "costs";
@@ -58,10 +56,7 @@ fn read_file(path: &Path) -> Result<StoredCosts, Error> {
 }
 
 /// Gives a scenario that has just been loaded the costs in its file, if it names one.
-pub(crate) fn attach_stored_costs(
-    session: &Session,
-    scenario: Scenario,
-) -> Result<Scenario, Error> {
+pub(crate) fn attach_stored_costs(scenario: Scenario, warn: fn(&str)) -> Result<Scenario, Error> {
     let hides_key =
         |it: &&EffectiveSetting| it.key.rsplit_once('.').is_some_and(|it| it.1 == COSTS_KEY);
     let hiding = || scenario.effective.iter().find(hides_key);
@@ -74,7 +69,7 @@ pub(crate) fn attach_stored_costs(
     let Some(path) = costs_path(&scenario) else { return Ok(scenario) };
     let stored = read_file(Path::new(&path))?;
     if stored.inputs != inputs_hash(&scenario) {
-        session.emit_diagnostic(&format!(
+        warn(&format!(
             "warning: {path} has the costs of other settings or programs, so they are measured again\n"
         ));
         return Ok(scenario);
@@ -83,17 +78,7 @@ pub(crate) fn attach_stored_costs(
 }
 
 /// Saves the costs of a recent run of `scenario`, if it has charged computation. Returns their file:
-/// the scenario's own if that has them all, and otherwise a new one in the state directory.
-pub fn save_costs_of_run(
-    session: &Session,
-    scenario: &Scenario,
-    seed: u64,
-    digest: &str,
-) -> Result<Option<PathBuf>, Error> {
-    save_costs_in(&session.state_dir("costs"), scenario, seed, digest)
-}
-
-/// Like [`save_costs_of_run`], with the directory for a new file.
+/// the scenario's own if that has them all, and otherwise a new one in `directory`.
 pub fn save_costs_in(
     directory: &Path,
     scenario: &Scenario,

@@ -19,11 +19,12 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 pub use crate::builder::{Table, Value};
-pub use crate::costs::{save_costs_in, save_costs_of_run};
+pub use crate::costs::save_costs_in;
 pub use crate::default_faults::{CLIENT_START_DELAY, default_faults, fault_during_load};
 use crate::error::Error;
 pub use crate::external_programs::has_images;
 use crate::session::Session;
+pub use crate::session::save_costs_of_run;
 pub use crate::shrink::strategy::last_occurrence;
 #[cfg(feature = "full")]
 use crate::study::LoadedStudy;

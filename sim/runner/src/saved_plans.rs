@@ -43,13 +43,12 @@ use seed::scenario::Scenario;
 use serde::{Serialize, Serializer};
 
 use crate::changes::{RunOverrides, split_setting};
-use crate::costs::save_costs_of_run;
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
-use crate::files::write_atomically;
+use crate::files::{sanitise_file_name, write_atomically};
 use crate::origin::RunProvenance;
 use crate::parallel::run_until;
-use crate::session::Session;
+use crate::session::{Session, save_costs_of_run};
 use crate::shrink::FailureIdentity as Kind;
 
 /// The directory of saved plans, relative to the project root.
@@ -450,12 +449,6 @@ pub fn choose_plan_path(
             "too many plans are named {stem} (the limit is {SAME_NAME_PLANS_MAX}); delete some of them"
         ))
     })
-}
-
-/// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
-pub(crate) fn sanitise_file_name(name: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
-    name.chars().take(64).map(plain).collect()
 }
 
 /// Returns the current envelope: named hashes of everything that a plan's outcome depends on.

@@ -16,7 +16,7 @@ use seed::scenario::Scenario;
 
 use crate::builder::Table;
 use crate::changes::RunOverrides;
-use crate::costs::attach_stored_costs;
+use crate::costs::{attach_stored_costs, save_costs_in};
 use crate::error::{Error, join_problems};
 use crate::library::{Library, configured_state_dir, prefer_sibling_file};
 use crate::preflight::check_machine_for;
@@ -90,7 +90,7 @@ impl Session {
         name: &str,
         sets: &[(String, String)],
     ) -> Result<Arc<Scenario>, Error> {
-        attach_stored_costs(self, self.library.load(name, sets)?).map(Arc::new)
+        attach_stored_costs(self.library.load(name, sets)?, self.diagnostic_sink).map(Arc::new)
     }
 
     /// Loads the scenario's fix (`shows.cure`), if it names one.
@@ -187,6 +187,18 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Saves the costs of a recent run of `scenario` in the state directory, unless it has none or its own
+/// file has them. Returns their file.
+#[doc(hidden)]
+pub fn save_costs_of_run(
+    session: &Session,
+    scenario: &Scenario,
+    seed: u64,
+    digest: &str,
+) -> Result<Option<PathBuf>, Error> {
+    save_costs_in(&session.state_dir("costs"), scenario, seed, digest)
 }
 
 /// Returns a usage error unless `name` is one of `names`. The error starts with `message`, and

@@ -452,6 +452,14 @@ impl Backend for SimBackend {
         is_node.then_some(self)
     }
 
+    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {
+        let host = self.host_index;
+        self.with_world(|w| {
+            w.cpus.submit_computation(&mut w.env, host, lane, name, host::unit::nanos(cost))
+        })
+        .unwrap_or(NEVER_COMPLETING_TICKET)
+    }
+
     fn is_readiness_awaited(&self) -> bool {
         self.world_in_this_boot().is_some()
             && !self.run_handle.history().readiness.is_ready(self.host_index)

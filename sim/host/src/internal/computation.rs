@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::backend::Ticket;
-
 /// The kind of work under which a run lists the computation that it has charged.
 pub const COMPUTATION_WORK: &str = "program_computation";
 
@@ -26,10 +24,6 @@ pub trait ComputationService {
 
     /// The read of a clock at which thread `tid` has to stop, if its next stored cost is at one.
     fn planned_clock_read(&self, tid: u32) -> Option<u64>;
-
-    /// Completes once one of the host's cores has run the thread `name` for `cost`. Threads that
-    /// compute concurrently need different `lane`s, which are numbered from 0.
-    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket;
 
     /// Makes `text` the run's warning of computation that was not charged, unless another was longer.
     fn warn_of_ignored(&self, length: Duration, text: &str);

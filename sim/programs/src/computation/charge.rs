@@ -236,7 +236,7 @@ pub fn retry_if_clock_read(ctx: &Context) -> io::Result<bool> {
 /// Waits until a core has run the thread for `cost`.
 pub async fn pay(ctx: &Context, cost: Duration) {
     let Context { machine, thread } = ctx;
-    let Some(service) = service(ctx) else { return };
+    let backend = machine.host.raw_backend();
     let name = thread.name.borrow().clone();
     let is_long = cost >= LONG_COMPUTATION;
     if is_long {
@@ -245,8 +245,8 @@ pub async fn pay(ctx: &Context, cost: Duration) {
     }
     let syscall_count = ctx.process().computation.syscall_count.get();
     let lane = machine.computation.lanes.take_lowest();
-    let ticket = service.submit_computation(lane.index as u16, &name, cost);
-    let _ = OpFuture::from_ticket(machine.host.raw_backend().clone(), ticket).await;
+    let ticket = backend.submit_computation(lane.index as u16, &name, cost);
+    let _ = OpFuture::from_ticket(backend.clone(), ticket).await;
     // CPU timers expire after the next syscall, because their signal could end the thread.
     ctx.count_cpu_time(cost);
     if is_long && ctx.process().computation.syscall_count.get() != syscall_count {

@@ -18,10 +18,9 @@ use seed::scenario::Scenario;
 use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
 use super::witness::PerturbedChild;
 use crate::changes::RunOverrides;
-use crate::costs::save_costs_of_run;
 use crate::error::Error;
 use crate::internal::run_seed;
-use crate::session::Session;
+use crate::session::{Session, save_costs_of_run};
 
 /// The result of [`verify_determinism`].
 #[derive(Clone, Debug)]

@@ -3,11 +3,9 @@
 use std::time::Duration;
 
 use host::NoteKind;
-use host::backend::Ticket;
 use host::internal::computation::ComputationService;
-use host::unit::nanos;
 
-use super::{NEVER_COMPLETING_TICKET, SimBackend};
+use super::SimBackend;
 use crate::costs::Stop;
 use crate::evidence::RunNote;
 
@@ -34,12 +32,6 @@ impl ComputationService for SimBackend {
             let turn = Stop { at, host: self.host_index as u32, tid, clock_read: None };
             world.computation.planned_clock_read(turn)
         })?
-    }
-
-    fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {
-        let host = self.host_index;
-        self.with_world(|w| w.cpus.submit_computation(&mut w.env, host, lane, name, nanos(cost)))
-            .unwrap_or(NEVER_COMPLETING_TICKET)
     }
 
     fn warn_of_ignored(&self, length: Duration, text: &str) {
