@@ -67,7 +67,7 @@ enum CliCommand {
     Judge(judge::JudgeArgs),
     /// Measure your disk, network and timers, and write a hardware profile.
     Probe(probe::ProbeArgs),
-    /// Recommend a heartbeat interval and election timeout for your hardware.
+    /// Search for the timeouts and other settings that suit your system and your hardware.
     Tune(tune::TuneArgs),
     /// Compare a real and a simulated cluster under the same workload and leader kills.
     Compare(compare::CompareArgs),

@@ -35,6 +35,8 @@ pub mod chart;
 pub mod check_program;
 #[cfg(feature = "full")]
 pub mod crash;
+#[cfg(feature = "full")]
+pub mod csv;
 pub mod diff;
 #[cfg(feature = "full")]
 pub mod explain;

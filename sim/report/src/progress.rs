@@ -127,6 +127,14 @@ impl ProgressLine {
         });
     }
 
+    /// Reports the current `step` of work whose total is unknown, and how many items are `done`.
+    pub fn tick_step(&mut self, step: &str, done: u64) {
+        self.draw(|p| {
+            let done = count_with_noun(done, p.item_noun);
+            format!("{}  {step}  {done}  {} s", p.label, p.started_at.elapsed().as_secs())
+        });
+    }
+
     fn draw(&mut self, line: impl FnOnce(&ProgressLine) -> String) {
         if self.last_drawn.elapsed() < self.min_interval {
             return;

@@ -23,12 +23,24 @@ pub use crate::costs::save_costs_in;
 pub use crate::default_faults::{CLIENT_START_DELAY, default_faults, fault_during_load};
 use crate::error::Error;
 pub use crate::external_programs::has_images;
+pub use crate::library::TUNE_TABLE;
 use crate::session::Session;
 pub use crate::session::save_costs_of_run;
 pub use crate::shrink::strategy::last_occurrence;
 #[cfg(feature = "full")]
 use crate::study::LoadedStudy;
+#[cfg(feature = "full")]
+pub use crate::study::{
+    cell::{Cell, CellInputs},
+    on_demand::{CellRunner, CellRunnerConfig, RunnerError},
+    row::StudyRunRow,
+};
 pub use crate::sweep::budget::share_of_budget;
+
+/// A hash of the executables and files of the scenario's programs, if it has any.
+pub fn programs_hash(scenario: &Scenario) -> Option<String> {
+    crate::external_programs::external_programs_hash(scenario)
+}
 
 /// An observer that records nothing. A run with any observer has a [`TimeBreakdown`].
 pub fn idle_observer() -> Arc<Mutex<dyn Observer>> {

@@ -200,6 +200,15 @@ impl Library {
         machine::scalar_value(&doc, "cluster.node")
     }
 
+    /// The keys of a scenario as they are written, including inherited ones and [`TUNE_TABLE`].
+    #[doc(hidden)]
+    pub fn written_keys(&self, name_or_path: &str) -> Result<TomlDoc, LoadError> {
+        let (file, mut doc) =
+            self.scenario_doc(name_or_path).map_err(ScenarioError::into_load_error)?;
+        doc.replace_in_values(HERE_PLACEHOLDER, &self.directory_of(name_or_path, &file)?);
+        Ok(self.resolve_inheritance(doc, name_or_path)?.0)
+    }
+
     /// Returns the names of all studies.
     pub fn study_names(&self) -> Vec<String> {
         self.names_in("studies", &self.registry.studies)
@@ -331,6 +340,7 @@ impl Library {
         directories.push(here.clone());
         // `--set` may replace a value that uses a variable.
         let as_written = doc.clone();
+        doc.remove(TUNE_TABLE);
         expand_program_shorthand(&mut doc);
         for (key, value) in sets {
             match key.as_str() {
@@ -463,6 +473,10 @@ fn builtin_files<'a>(
         (prefix == inner).then_some((name, *text))
     })
 }
+
+/// The table with a scenario's defaults for `tune`. It does not affect a run.
+#[doc(hidden)]
+pub const TUNE_TABLE: &str = "tune";
 
 /// The placeholder in a scenario's values that expands to the directory of its file.
 const HERE_PLACEHOLDER: &str = "{here}";

@@ -22,9 +22,11 @@
 //! (`exclusion`). So does a metric that the end of the run cut off (`lower_bounds`).
 //! Nothing is recommended against a failure that no cell shows (`prevention`).
 //!
-//! Not supported: adaptive designs.
+//! A search that chooses each cell from earlier results uses the same workers and the same store
+//! through `on_demand`.
 
 pub mod advice;
+pub(crate) mod cell;
 mod cells;
 pub mod column;
 mod config;
@@ -35,10 +37,11 @@ mod exclusion;
 mod extrapolation;
 mod interval;
 mod lower_bounds;
+pub(crate) mod on_demand;
 mod outcome;
 mod prevention;
 mod read;
-mod row;
+pub(crate) mod row;
 mod run;
 mod spec;
 pub mod statistics;

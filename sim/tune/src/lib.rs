@@ -1,8 +1,8 @@
 //! Measures hosts, chooses timeouts for them, and compares predictions with real runs.
 //!
 //! [`probe`] writes a profile of the user's hosts, [`timeouts`] finds a heartbeat interval and an
-//! election timeout that are stable on them, and [`compare`] runs the same workload on a real
-//! cluster and in simulation. Each takes a config, reports diagnostics through
+//! election timeout that are stable on them, [`settings`] searches for any settings of any scenario,
+//! and [`compare`] runs the same workload on a real cluster and in simulation. Each takes a config, reports diagnostics through
 //! [`Session::emit_diagnostic`](kernel::session::Session::emit_diagnostic), and returns a result
 //! that can be rendered as a [`ReportDocument`](report::layout::ReportDocument) or as JSON.
 //!
@@ -25,5 +25,6 @@
 pub mod compare;
 pub mod machine;
 pub mod probe;
+pub mod settings;
 pub mod systems;
 pub mod timeouts;

@@ -51,6 +51,16 @@ pub enum ProtocolArg {
     Http,
 }
 
+impl From<ProtocolArg> for ClientProtocol {
+    fn from(speaks: ProtocolArg) -> ClientProtocol {
+        match speaks {
+            ProtocolArg::Redis => ClientProtocol::Redis,
+            ProtocolArg::Memcached => ClientProtocol::Memcached,
+            ProtocolArg::Http => ClientProtocol::Http,
+        }
+    }
+}
+
 /// Whether an fsync of a file also persists directory entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum JournalModeArg {
@@ -200,11 +210,7 @@ impl StormArgs {
         } else {
             self.crash_model
         };
-        storm.protocol = self.speaks.map(|speaks| match speaks {
-            ProtocolArg::Redis => ClientProtocol::Redis,
-            ProtocolArg::Memcached => ClientProtocol::Memcached,
-            ProtocolArg::Http => ClientProtocol::Http,
-        });
+        storm.protocol = self.speaks.map(ClientProtocol::from);
         storm.port = self.port;
         storm.client_command = self.client.clone();
         storm.client_count = self.clients;

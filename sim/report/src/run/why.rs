@@ -112,6 +112,15 @@ pub fn render_why_section(why: Why<'_>, fix: Option<&OutcomeWithEvidence>) -> St
     text
 }
 
+/// Names what most delayed the heartbeat before the run's first election that no crash caused.
+pub fn describe_election_cause(breakdown: &TimeBreakdown, labels: &HostLabels) -> Option<String> {
+    let lapse = breakdown.lapses.iter().find(|lapse| lapse.candidate.is_some())?;
+    let mut share = lapse.delay.shares.first()?.clone();
+    // The work is the cause; the queue behind it is only how it delays the heartbeat.
+    share.queue = None;
+    (share.wait != Wait::Unattributed).then(|| describe_share(&share, labels))
+}
+
 impl Why<'_> {
     /// The text below the heading `why`.
     pub fn render(&self) -> String {

@@ -4,6 +4,7 @@
 use kernel::study::statistics::SummaryStatistics;
 
 use super::conclusions::StudyReport;
+use crate::csv::quote_csv_field;
 
 impl StudyReport<'_> {
     /// The report as CSV.
@@ -44,30 +45,4 @@ fn statistics_csv_fields(summary: Option<&SummaryStatistics>) -> Vec<String> {
     let [low, high] = s.ci;
     let numbers = [s.mean, s.p10, s.p50, s.p90, s.p99, s.p999, s.max, low, high];
     numbers.iter().map(|n| if n.is_finite() { n.to_string() } else { String::new() }).collect()
-}
-
-/// Quotes a CSV field if necessary. Text that a spreadsheet would evaluate as a formula gets a
-/// leading apostrophe; a signed number does not.
-fn quote_csv_field(text: &str) -> String {
-    let is_formula =
-        text.starts_with(['=', '+', '-', '@', '\t', '\r']) && text.parse::<f64>().is_err();
-    let text = if is_formula { format!("'{text}") } else { text.to_string() };
-    if text.contains([',', '"', '\n', '\r']) {
-        return format!("\"{}\"", text.replace('"', "\"\""));
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quote_csv_field;
-
-    #[test]
-    fn formulas_stay_text_and_numbers_stay_numbers() {
-        assert_eq!(quote_csv_field("=1+1"), "'=1+1");
-        assert_eq!(quote_csv_field("@SUM(A1,A2)"), "\"'@SUM(A1,A2)\"");
-        assert_eq!(quote_csv_field("-5ms"), "'-5ms");
-        assert_eq!(quote_csv_field("-1.5"), "-1.5");
-        assert_eq!(quote_csv_field("a=b"), "a=b");
-    }
 }

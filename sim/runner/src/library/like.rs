@@ -17,7 +17,8 @@ use host::text::is_toml;
 
 use super::copy::expand_copied_faults;
 use super::{
-    HERE_PLACEHOLDER, Library, LoadError, error_at_key, read_text_file, unknown_name_hint,
+    HERE_PLACEHOLDER, Library, LoadError, TUNE_TABLE, error_at_key, read_text_file,
+    unknown_name_hint,
 };
 use seed::doc::{LocatedValue, RawValue, TomlDoc};
 
@@ -143,6 +144,8 @@ fn merge_over_base(mut base: TomlDoc, mut derived: TomlDoc) -> TomlDoc {
     {
         derived.children(table).iter().for_each(|key| base.remove(&format!("{opposite}.{key}")));
     }
+    // What a variant sets also applies while it is tuned.
+    derived.keys().for_each(|key| base.remove(&format!("{TUNE_TABLE}.set.{key}")));
     base.merge(derived);
     append_extra_faults(&mut base);
     base

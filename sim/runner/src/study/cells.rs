@@ -4,26 +4,21 @@
 //! `run --set`. A key that a parameter sets is rejected, because every cell would override it. All
 //! cells are loaded before the first run, so an invalid value is reported immediately, together
 //! with its cell.
-//!
-//! A cell is identified by the hash of its inputs: the scenario's effective values and the names of
-//! the metrics. The `directory` module records which build ran it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::cell::{Cell, CellInputs};
 use super::definition::Study;
 use super::design::Param;
 use crate::library::{LoadError, ScenarioError, full_set_key};
 use host::internal::is_set_by_flag;
 use host::settings::suggest_spelling;
 use seed::doc::Problem;
-use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::spec::StudySpec;
 use crate::error::Error;
-use crate::hash::inputs_hash;
-use crate::hash::short_hash;
 use crate::session::Session;
 
 /// A study and its cells.
@@ -207,17 +202,18 @@ impl LoadedStudy {
         params.map(|(p, value)| format!("{}={value}", p.name)).collect()
     }
 
-    /// The hash of a cell's inputs.
-    pub(super) fn cell_hash(&self, scenario: &Scenario) -> String {
-        let words: Vec<&str> = self.study.columns.iter().map(|c| c.word.as_str()).collect();
-        let contents = inputs_hash(scenario, &Options::seed(0));
-        short_hash(format!("{} {contents} {words:?}", scenario.name).as_bytes())
-    }
-
-    /// The hashes of all cells' inputs, in the order of the design.
-    pub(super) fn cell_hashes(&self, session: &Session) -> Result<Vec<String>, Error> {
-        let key = |cell| Ok(self.cell_hash(&*self.load_cell_scenario(session, cell)?));
-        (0..self.cell_params.len()).map(key).collect()
+    /// All cells, in the order of the design.
+    pub(super) fn load_cells(&self, session: &Session) -> Result<Vec<Arc<Cell>>, Error> {
+        let load = |cell| {
+            let inputs = CellInputs {
+                scenario: self.study.scenario.clone(),
+                overrides: self.cell_overrides(cell),
+                metrics: self.study.columns.iter().map(|column| column.word.clone()).collect(),
+            };
+            let scenario = self.load_cell_scenario(session, cell)?;
+            Ok(Arc::new(Cell::new(format!("cell {cell}"), inputs, &scenario)))
+        };
+        (0..self.cell_params.len()).map(load).collect()
     }
 }
 

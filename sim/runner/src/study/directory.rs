@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use host::human::count_with_noun;
 use serde::{Deserialize, Serialize};
 
 use super::row::StudyRunRow;
@@ -24,6 +25,7 @@ use crate::result_store::{
     OnResultsMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
     parse_checksummed_lines, parse_envelope_json, read_if_exists,
 };
+use crate::session::Session;
 
 /// The format that is written, and the latest that is read.
 const SCHEMA_VERSION: u64 = 1;
@@ -47,6 +49,20 @@ pub struct OpenedStudyStore {
     pub corrupt_lines: usize,
     /// The number of runs from a different build that were dropped.
     pub other_build_runs: usize,
+}
+
+impl OpenedStudyStore {
+    /// Tells the user of any corrupt lines, and returns the store.
+    pub fn report_corruption(self, session: &Session) -> StudyStore {
+        if self.corrupt_lines > 0 {
+            let path = self.store.results_file.path.display();
+            let lines = count_with_noun(self.corrupt_lines, "corrupt lines");
+            session.emit_diagnostic(&format!(
+                "{path}: dropped {lines}; the affected seeds will run again\n"
+            ));
+        }
+        self.store
+    }
 }
 
 /// The locked results directory of a study.
@@ -159,8 +175,11 @@ mod tests {
         StudyRunRow {
             unfired_faults: Vec::new(),
             late_faults: vec!["crash".to_string()],
+            unmet_faults: Vec::new(),
             cut_off_columns: vec![1],
             extrapolations: Vec::new(),
+            violation: None,
+            undecided: Some("no leader".to_string()),
             cell: "c0ffee".to_string(),
             seed,
             verdict: Verdict::Fail,

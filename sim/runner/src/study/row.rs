@@ -4,10 +4,10 @@
 
 use seed::check::MetricUnit;
 use seed::internal::Extrapolation;
-use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, exit};
+use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, Violation, exit};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::column::{Column, RawMetric};
+use super::column::RawMetric;
 use super::lower_bounds::is_lower_bound;
 
 /// The result of one run of a cell.
@@ -15,8 +15,11 @@ use super::lower_bounds::is_lower_bound;
 pub struct StudyRunRow {
     /// The hash of the cell's inputs.
     pub cell: String,
+    /// The seed.
     pub seed: u64,
+    /// The verdict.
     pub verdict: Verdict,
+    /// The class of failure, if the run failed.
     #[serde(with = "class_or_empty")]
     pub class: Option<FailureClass>,
     /// The virtual duration of the load phase, in nanoseconds.
@@ -31,13 +34,25 @@ pub struct StudyRunRow {
     /// The kind of each fault that was due after the load had ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub late_faults: Vec<String>,
+    /// The kind of each fault that fired, but met nothing that it could affect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmet_faults: Vec<String>,
     /// The indices of the columns that the end of the load or of the run cut off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_off_columns: Vec<usize>,
     /// The fitted constants that the run used far outside their range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extrapolations: Vec<Extrapolation>,
+    /// The first violation of a check. Those of bounds can be recomputed from `data`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub violation: Option<Violation>,
+    /// The first reason why the run is vacuous or unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undecided: Option<String>,
 }
+
+/// What stands for a check in the violations of `check.bounds`.
+const BOUNDS_CHECK_NAME: &str = "bounds";
 
 /// Stores a failure class as its name, and no class as an empty string.
 mod class_or_empty {
@@ -82,24 +97,29 @@ impl StoredMetrics {
 }
 
 impl StudyRunRow {
-    /// Extracts the metrics that `columns` need from the outcome of a run.
-    pub fn of(cell: &str, run: &OutcomeWithEvidence, columns: &[Column]) -> StudyRunRow {
+    /// Extracts `metrics` from the outcome of a run.
+    pub(super) fn of(cell: &str, run: &OutcomeWithEvidence, metrics: &[String]) -> StudyRunRow {
         let outcome = &run.outcome;
-        let datum = |column: &Column| outcome.measure(&column.word).map(|m| (m.value, m.unit));
+        let datum = |metric: &String| outcome.measure(metric).map(|m| (m.value, m.unit));
         let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
-        let late = outcome.idle.iter().filter(|fault| fault.why == NoEffectReason::Late);
-        let is_cut_off = |index: &usize| is_lower_bound(outcome, &columns[*index].word);
+        let idle_kinds = |why: NoEffectReason| {
+            outcome.idle.iter().filter(|it| it.why == why).map(|it| it.kind.clone()).collect()
+        };
+        let is_cut_off = |index: &usize| is_lower_bound(outcome, &metrics[*index]);
         StudyRunRow {
             cell: cell.to_string(),
             seed: outcome.seed,
             verdict: outcome.verdict,
             class: outcome.class,
             load_ns: outcome.load_ns,
-            data: columns.iter().map(datum).collect(),
+            data: metrics.iter().map(datum).collect(),
             unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
-            late_faults: late.map(|fault| fault.kind.clone()).collect(),
-            cut_off_columns: (0..columns.len()).filter(is_cut_off).collect(),
             extrapolations: run.extrapolations.clone(),
+            late_faults: idle_kinds(NoEffectReason::Late),
+            unmet_faults: idle_kinds(NoEffectReason::Unmet),
+            cut_off_columns: (0..metrics.len()).filter(is_cut_off).collect(),
+            violation: outcome.violations.iter().find(|it| it.check != BOUNDS_CHECK_NAME).cloned(),
+            undecided: outcome.undecided.first().cloned(),
         }
     }
 
@@ -114,14 +134,17 @@ impl StudyRunRow {
             data: Vec::new(),
             unfired_faults: Vec::new(),
             late_faults: Vec::new(),
+            unmet_faults: Vec::new(),
             cut_off_columns: Vec::new(),
             extrapolations: Vec::new(),
+            violation: None,
+            undecided: None,
         }
     }
 
     /// Whether this is a row from [`Self::for_dead_worker`]. Such a row depends on the machine and
     /// on the worker's limits, not only on the cell and the seed.
-    pub(super) fn killed_its_worker(&self) -> bool {
+    pub fn killed_its_worker(&self) -> bool {
         use FailureClass::{Died, Memory, Time};
         self.data.is_empty() && matches!(self.class, Some(Died | Memory | Time))
     }

@@ -1,16 +1,17 @@
 //! Runs a study: loads its cells, opens the results directory and runs the missing seeds.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use super::advice::constraint_unit_error;
+use super::cell::Cell;
 use super::cells::LoadedStudy;
 use super::config::StudyConfig;
-use super::directory::{OpenedStudyStore, RowsByCellAndSeed, StudyStore};
+use super::directory::{RowsByCellAndSeed, StudyStore};
 use super::outcome::StudyResult;
 use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
@@ -19,7 +20,7 @@ use crate::parallel::ShouldStopFn;
 use crate::preflight::check_machine_for;
 use crate::result_store::OnResultsMismatch;
 use crate::session::Session;
-use crate::worker::{WorkerLaunchConfig, WorkerMessage, WorkerPool};
+use crate::worker::{WorkerMessage, WorkerPool};
 use host::human::{count_with_noun, format_thousands};
 
 /// The maximum number of seeds in a task.
@@ -47,8 +48,7 @@ pub struct ValidatedStudy<'a> {
     session: &'a Session,
     config: StudyConfig,
     loaded_study: LoadedStudy,
-    /// The hash of each cell's inputs.
-    cell_hashes: Vec<String>,
+    cells: Vec<Arc<Cell>>,
     /// See [`StudyResult::scale`].
     scale: u64,
     seeds: Range<u64>,
@@ -59,12 +59,12 @@ impl<'a> ValidatedStudy<'a> {
     /// Loads the study and the scenario of every cell.
     pub fn new(session: &'a Session, config: StudyConfig) -> Result<ValidatedStudy<'a>, Error> {
         let loaded_study = LoadedStudy::new(session, &config.spec)?;
-        let cell_hashes = loaded_study.cell_hashes(session)?;
+        let cells = loaded_study.load_cells(session)?;
         let scale = loaded_study.scale(session)?;
         let seeds = config.seeds.clone().unwrap_or(loaded_study.study.seeds.clone());
         let default = || session.state_dir("studies").join(&loaded_study.study.name);
         let results_dir = config.results_dir.clone().unwrap_or_else(default);
-        Ok(ValidatedStudy { session, config, loaded_study, cell_hashes, scale, seeds, results_dir })
+        Ok(ValidatedStudy { session, config, loaded_study, cells, scale, seeds, results_dir })
     }
 
     /// The study's name.
@@ -111,7 +111,7 @@ impl<'a> ValidatedStudy<'a> {
             return Ok(None);
         }
         let seconds = started.elapsed().as_secs_f64().max(1e-3);
-        let cells = self.cell_hashes.len();
+        let cells = self.cells.len();
         let rate = missing as f64 / seconds;
         self.note_unless_quiet(&format!(
             "{}: {} x {}; {} in {seconds:.1} s: {rate:.1} runs/s, {:.2} cells/s\n",
@@ -133,15 +133,17 @@ impl<'a> ValidatedStudy<'a> {
     #[doc(hidden)]
     pub fn result_of_other_build(&self) -> Option<StudyResult> {
         let rows = StudyStore::read_other_build(&self.results_dir)?;
-        let has_cell =
-            |cell: &String| self.seeds.clone().all(|seed| rows.contains_key(&(cell.clone(), seed)));
-        self.cell_hashes.iter().all(has_cell).then(|| self.aggregate(&rows))
+        let has_cell = |cell: &Arc<Cell>| {
+            self.seeds.clone().all(|seed| rows.contains_key(&(cell.hash.clone(), seed)))
+        };
+        self.cells.iter().all(has_cell).then(|| self.aggregate(&rows))
     }
 
     fn aggregate(&self, rows: &RowsByCellAndSeed) -> StudyResult {
         let program = self.session.registry.launch_command();
         let study = self.loaded_study.clone();
-        StudyResult::new(study, &self.cell_hashes, self.seeds.clone(), rows, self.scale, program)
+        let hashes: Vec<String> = self.cells.iter().map(|cell| cell.hash.clone()).collect();
+        StudyResult::new(study, &hashes, self.seeds.clone(), rows, self.scale, program)
     }
 
     fn open_store(&self) -> Result<StudyStore, Error> {
@@ -151,19 +153,13 @@ impl<'a> ValidatedStudy<'a> {
             || config.discard_stored_results;
         let on_mismatch =
             if replace { OnResultsMismatch::DiscardResults } else { OnResultsMismatch::Refuse };
-        let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
-            StudyStore::open(&self.results_dir, on_mismatch)?;
-        let path = store.results_file.path.display();
-        if other_build_runs > 0 {
-            let runs = count_with_noun(other_build_runs, "stored runs");
+        let opened = StudyStore::open(&self.results_dir, on_mismatch)?;
+        if opened.other_build_runs > 0 {
+            let path = opened.store.results_file.path.display();
+            let runs = count_with_noun(opened.other_build_runs, "stored runs");
             self.note_unless_quiet(&format!("{path}: discarded {runs} from a different build\n"));
         }
-        if corrupt_lines > 0 {
-            let lines = count_with_noun(corrupt_lines, "corrupt lines");
-            self.session.emit_diagnostic(&format!(
-                "{path}: dropped {lines}; the affected seeds will run again\n"
-            ));
-        }
+        let mut store = opened.report_corruption(self.session);
         if config.discard_stored_results {
             store.clear()?;
         }
@@ -176,38 +172,31 @@ impl<'a> ValidatedStudy<'a> {
         }
     }
 
-    /// Returns the index of the first cell with each input hash. Cells that differ only in their
-    /// labels share a hash.
-    fn distinct_cells(&self) -> Vec<usize> {
+    /// Returns the first cell with each input hash. Cells that differ only in their labels share a
+    /// hash.
+    fn distinct_cells(&self) -> Vec<&Arc<Cell>> {
         let mut seen = BTreeSet::new();
-        (0..self.cell_hashes.len()).filter(|i| seen.insert(&self.cell_hashes[*i])).collect()
+        self.cells.iter().filter(|cell| seen.insert(&cell.hash)).collect()
     }
 
-    fn pending_tasks(&self, store: &StudyStore) -> VecDeque<CellSeedRange> {
+    fn pending_tasks(&self, store: &StudyStore) -> Vec<CellSeedRange> {
         let seeds = self.seed_count();
         let cells = self.distinct_cells();
         let even_chunk =
             seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * MIN_TASKS_PER_WORKER);
         let chunk = even_chunk.clamp(1, SEEDS_PER_TASK_MAX);
-        let mut tasks: VecDeque<CellSeedRange> = VecDeque::new();
-        for cell_index in cells {
-            let key = &self.cell_hashes[cell_index];
+        let mut tasks: Vec<CellSeedRange> = Vec::new();
+        for cell in cells {
             let needs_run = |seed: &u64| {
-                store.stored_result(key, *seed).is_none_or(|row| row.killed_its_worker())
+                store.stored_result(&cell.hash, *seed).is_none_or(|row| row.killed_its_worker())
             };
             for seed in self.seeds.clone().filter(needs_run) {
                 let fits = |t: &&mut CellSeedRange| {
-                    t.cell_index == cell_index
-                        && t.seeds.end == seed
-                        && seed - t.seeds.start < chunk
+                    t.cell.hash == cell.hash && t.seeds.end == seed && seed - t.seeds.start < chunk
                 };
-                match tasks.back_mut().filter(fits) {
+                match tasks.last_mut().filter(fits) {
                     Some(task) => task.seeds.end = seed + 1,
-                    None => {
-                        let cell_hash = key.clone();
-                        let seeds = seed..seed + 1;
-                        tasks.push_back(CellSeedRange { cell_index, cell_hash, seeds });
-                    }
+                    None => tasks.push(CellSeedRange { cell: cell.clone(), seeds: seed..seed + 1 }),
                 }
             }
         }
@@ -218,17 +207,16 @@ impl<'a> ValidatedStudy<'a> {
     fn run_tasks(
         &self,
         store: &mut StudyStore,
-        tasks: VecDeque<CellSeedRange>,
+        tasks: Vec<CellSeedRange>,
         total_count: u64,
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(StudyProgress),
     ) -> Result<(), Error> {
         let config = &self.config;
-        let arguments = worker::worker_args(&config.spec, config.worker_memory_limit);
-        let launch_config = WorkerLaunchConfig::new(
+        let launch_config = worker::launch_config(
             self.session,
-            arguments,
-            self.name().to_string(),
+            self.name(),
+            config.worker_memory_limit,
             config.seed_timeout,
         );
         let has_error = AtomicBool::new(false);
@@ -237,7 +225,7 @@ impl<'a> ValidatedStudy<'a> {
         let mut first_error = None;
         progress(counts);
         WorkerPool { launch_config, jobs: config.jobs, should_stop }.run(
-            &CellSeedRangeQueue(Mutex::new(tasks)),
+            &CellSeedRangeQueue::of(tasks),
             &mut |message| {
                 let error = match message {
                     WorkerMessage::Result(row) => {

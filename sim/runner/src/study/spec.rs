@@ -1,6 +1,6 @@
 //! A study and the overrides of its file: a different scenario, different parameter values, extra
 //! parameters, extra columns and other bounds. Varying keys of a scenario gives a study without a
-//! file. Workers receive the same spec, so they compute the same cells.
+//! file.
 //!
 //! Not supported: constraints and recommendations without a study file.
 
@@ -13,7 +13,6 @@ use super::read::parse_bound;
 use seed::doc::TomlDoc;
 use seed::scenario::Compare;
 
-use crate::changes::split_setting;
 use crate::error::Error;
 use crate::session::{Session, require_known_name};
 
@@ -39,33 +38,6 @@ impl StudySpec {
     /// Returns a spec without overrides.
     pub fn new(study: &str) -> StudySpec {
         StudySpec { name_or_path: study.to_string(), ..StudySpec::default() }
-    }
-
-    /// Encodes the overrides as arguments for a worker. It needs no `limits`.
-    pub(super) fn to_worker_args(&self) -> Vec<String> {
-        let mut all = Vec::new();
-        all.extend(self.overrides.iter().map(|(name, value)| format!("--set={name}={value}")));
-        all.extend(
-            self.varied_values.iter().map(|(name, values)| format!("--vary={name}={values}")),
-        );
-        all.extend(self.extra_metrics.iter().map(|metric| format!("--measure={metric}")));
-        all.extend(self.scenario_override.iter().map(|scenario| format!("--scenario={scenario}")));
-        all
-    }
-
-    /// The inverse of [`StudySpec::to_worker_args`].
-    pub(super) fn from_worker_args(study: &str, arguments: &[String]) -> Option<StudySpec> {
-        let mut spec = StudySpec::new(study);
-        for argument in arguments {
-            match argument.split_once('=')? {
-                ("--set", setting) => spec.overrides.push(split_setting(setting)?),
-                ("--vary", setting) => spec.varied_values.push(split_setting(setting)?),
-                ("--measure", metric) => spec.extra_metrics.push(metric.to_string()),
-                ("--scenario", scenario) => spec.scenario_override = Some(scenario.to_string()),
-                _ => return None,
-            }
-        }
-        Some(spec)
     }
 
     /// Loads the study and applies every override except those in `overrides`.
@@ -261,24 +233,5 @@ fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<usize, Stri
             Err(format!("the study would have {count} cells; the limit is {CELLS_MAX}"))
         }
         _ => Ok(index),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn arguments_round_trip() {
-        let spec = StudySpec {
-            name_or_path: "a/b.toml".to_string(),
-            overrides: vec![("profile.disk_sync".into(), "p0 1ms, p100 2ms".into())],
-            varied_values: vec![("heartbeat".into(), "a=1|b,c".into())],
-            extra_metrics: vec!["elections/hour".into(), "write_p99".into()],
-            scenario_override: Some("x=y.toml".into()),
-            limits: Vec::new(),
-        };
-        assert_eq!(StudySpec::from_worker_args("a/b.toml", &spec.to_worker_args()), Some(spec));
-        assert_eq!(StudySpec::from_worker_args("s", &["--unknown=1".to_string()]), None);
     }
 }

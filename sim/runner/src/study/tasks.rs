@@ -4,11 +4,11 @@
 //!
 //! Cells are enumerated in `design`, and their results are aggregated in `outcome`.
 
-use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Mutex;
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
 
+use super::cell::Cell;
 use super::row::StudyRunRow;
 use super::worker::{SeedNotRunResponse, StudyWorkerRequest};
 use crate::error::Error;
@@ -17,18 +17,31 @@ use crate::parallel::lock_ignoring_poison;
 use crate::worker::{SeedResponse, TaskSource, WorkerMessage, WorkerProcess};
 
 /// A range of seeds to run in one cell.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct CellSeedRange {
-    /// The index of the cell.
-    pub cell_index: usize,
-    /// The hash of the cell's inputs.
-    pub cell_hash: String,
-    /// The seeds.
+    pub cell: Arc<Cell>,
     pub seeds: Range<u64>,
 }
 
-/// The pending tasks.
-pub struct CellSeedRangeQueue(pub Mutex<VecDeque<CellSeedRange>>);
+/// The pending tasks. Idle workers wait for more until the sender is dropped.
+pub struct CellSeedRangeQueue(Mutex<Receiver<CellSeedRange>>);
+
+impl CellSeedRangeQueue {
+    /// An empty queue, and the sender that fills it.
+    pub fn open() -> (Sender<CellSeedRange>, CellSeedRangeQueue) {
+        let (sender, receiver) = channel();
+        (sender, CellSeedRangeQueue(Mutex::new(receiver)))
+    }
+
+    /// A queue with only these `tasks`.
+    pub fn of(tasks: Vec<CellSeedRange>) -> CellSeedRangeQueue {
+        let (sender, queue) = CellSeedRangeQueue::open();
+        for task in tasks {
+            sender.send(task).expect("the queue has the receiver");
+        }
+        queue
+    }
+}
 
 impl TaskSource for CellSeedRangeQueue {
     type Task = CellSeedRange;
@@ -36,7 +49,7 @@ impl TaskSource for CellSeedRangeQueue {
     const SEEDS_PER_WORKER_MAX: u32 = 2_000;
 
     fn next(&self, _: &mut Option<WorkerProcess>) -> Option<CellSeedRange> {
-        lock_ignoring_poison(&self.0).pop_front()
+        lock_ignoring_poison(&self.0).recv().ok()
     }
 
     fn seeds(&self, task: &CellSeedRange) -> Range<u64> {
@@ -44,11 +57,11 @@ impl TaskSource for CellSeedRangeQueue {
     }
 
     fn worker_request_line(&self, task: &CellSeedRange, seeds: &Range<u64>) -> String {
-        to_json_line(&StudyWorkerRequest { cell_index: task.cell_index, seeds: seeds.clone() })
+        to_json_line(&StudyWorkerRequest { cell: task.cell.inputs.clone(), seeds: seeds.clone() })
     }
 
     fn seed_label(&self, task: &CellSeedRange, seed: u64) -> String {
-        format!("seed {seed} of cell {}", task.cell_index)
+        format!("seed {seed} of {}", task.cell.label)
     }
 
     fn handle_response(
@@ -60,11 +73,11 @@ impl TaskSource for CellSeedRangeQueue {
         let name = self.seed_label(task, seed);
         let row = match response_or_failure {
             Ok(text) => StudyRunRow::parse(&text)
-                .filter(|row| row.cell == task.cell_hash)
+                .filter(|row| row.cell == task.cell.hash)
                 .ok_or_else(|| invalid_response_error(&text, &name))?,
             Err((class, why)) => {
                 let _ = messages.send(WorkerMessage::Diagnostic(format!("{name}: {why}\n")));
-                StudyRunRow::for_dead_worker(&task.cell_hash, seed, class)
+                StudyRunRow::for_dead_worker(&task.cell.hash, seed, class)
             }
         };
         let _ = messages.send(WorkerMessage::Result(row));
@@ -79,8 +92,8 @@ fn invalid_response_error(text: &str, name: &str) -> Error {
         Ok(SeedNotRunResponse { unrun, exit_code, .. }) => {
             Error::new(exit_code, format!("{name}: {unrun}"))
         }
-        Err(_) => Error::invalid_data(
-            "the study or its scenario changed while the study was running; run it again",
-        ),
+        Err(_) => {
+            Error::invalid_data("the scenario changed between two runs; run the command again")
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! The worker's side of a study. A request is a line with a cell index and a half-open range of
-//! seeds. The worker responds on stdout as soon as each seed finishes, so the parent can identify
+//! The worker's side of a study. A request is a line with the inputs of a cell and a half-open
+//! range of seeds. The worker responds on stdout as soon as each seed finishes, so the parent can identify
 //! the seed that killed a worker without requesting seeds one by one. Every response includes the
 //! hash of the cell's inputs, which the parent checks.
 //!
@@ -8,6 +8,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::unit::Size;
 use seed::internal::try_run;
@@ -15,11 +16,11 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
-use super::cells::LoadedStudy;
+use super::cell::CellInputs;
 use super::row::StudyRunRow;
-use super::spec::StudySpec;
 use crate::error::{Error, run_error_exit_code};
 use crate::session::Session;
+use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
     WorkerHandshake, bad_arguments_error, send_response, spawn_request_reader,
 };
@@ -40,39 +41,53 @@ pub struct SeedNotRunResponse {
 /// A request to run a range of seeds in one cell.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StudyWorkerRequest {
-    /// The index of the cell.
-    pub cell_index: usize,
+    pub cell: CellInputs,
     pub seeds: Range<u64>,
 }
 
-/// Returns the arguments for a worker that runs cells of `spec` with the given `memory` limit.
-pub fn worker_args(spec: &StudySpec, memory: Size) -> Vec<String> {
-    let fixed = [WORKER_SUBCOMMAND.to_string(), spec.name_or_path.clone(), memory.0.to_string()];
-    fixed.into_iter().chain(spec.to_worker_args()).collect()
+/// How to start workers that have the given limits. `name` only identifies them in `ps`.
+pub fn launch_config(
+    session: &Session,
+    name: &str,
+    memory: Size,
+    seed_timeout: Duration,
+) -> WorkerLaunchConfig {
+    let arguments = vec![WORKER_SUBCOMMAND.to_string(), name.to_string(), memory.0.to_string()];
+    WorkerLaunchConfig::new(session, arguments, name.to_string(), seed_timeout)
 }
 
 /// Handles requests until stdin is closed.
 pub fn serve_study_requests(
     session: &Session,
-    study: &str,
+    name: &str,
     arguments: &[String],
 ) -> Result<(), Error> {
-    let spec = StudySpec::from_worker_args(study, arguments)
-        .ok_or_else(|| bad_arguments_error(arguments))?;
-    let loaded = LoadedStudy::new(session, &spec)?;
-    send_response(&WorkerHandshake::new(&loaded.study.name));
-    let mut cached_cell: Option<(usize, String, Arc<Scenario>)> = None;
+    if !arguments.is_empty() {
+        return Err(bad_arguments_error(arguments));
+    }
+    send_response(&WorkerHandshake::new(name));
+    let mut loaded: Option<(CellInputs, String, Arc<Scenario>)> = None;
     let parse = |line: &str| serde_json::from_str(line).ok();
-    for StudyWorkerRequest { cell_index, seeds } in spawn_request_reader(parse)? {
-        if cached_cell.as_ref().is_none_or(|(at, ..)| *at != cell_index) {
-            let scenario = loaded.load_cell_scenario(session, cell_index)?;
-            cached_cell = Some((cell_index, loaded.cell_hash(&scenario), scenario));
+    for StudyWorkerRequest { cell, seeds } in spawn_request_reader(parse)? {
+        if loaded.as_ref().is_none_or(|(previous, ..)| *previous != cell) {
+            match session.load_scenario(&cell.scenario, &cell.overrides) {
+                Ok(scenario) => loaded = Some((cell.clone(), cell.hash(&scenario), scenario)),
+                // The parent has loaded it, so a file has changed since.
+                Err(Error { exit_code, message }) => {
+                    send_response(&SeedNotRunResponse {
+                        seed: seeds.start,
+                        unrun: message,
+                        exit_code,
+                    });
+                    continue;
+                }
+            }
         }
-        let Some((_, key, scenario)) = &cached_cell else { continue };
+        let (_, hash, scenario) = loaded.as_ref().expect("the cell has been loaded");
         for seed in seeds {
             let options = Options::seed(seed);
             match try_run(scenario, session.registry, &options, Default::default(), None) {
-                Ok(run) => send_response(&StudyRunRow::of(key, &run, &loaded.study.columns)),
+                Ok(run) => send_response(&StudyRunRow::of(hash, &run.outcome, &cell.metrics)),
                 Err(error) => send_response(&SeedNotRunResponse {
                     seed,
                     unrun: error.to_string(),
@@ -89,9 +104,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_round_trip() {
-        let request = StudyWorkerRequest { cell_index: 3, seeds: 5..u64::MAX };
+    fn request_is_one_line_and_round_trips() {
+        let cell = CellInputs {
+            scenario: "a/b.toml".into(),
+            overrides: vec![("run".into(), "sh -c 'a=1\nb'".into())],
+            metrics: vec!["write_p99".into()],
+        };
+        let request = StudyWorkerRequest { cell, seeds: 5..u64::MAX };
         let line = crate::json::to_json_line(&request);
+        assert_eq!(line.lines().count(), 1);
         assert_eq!(serde_json::from_str::<StudyWorkerRequest>(&line).unwrap(), request);
     }
 }

@@ -104,6 +104,28 @@ impl MachineProfileSpec {
         Ok(sets)
     }
 
+    /// Returns the overrides, as for `--set`, that make `scenario` run on this hardware. They follow
+    /// `sets`. A profile describes a machine and not the software on it, so the scenario keeps the
+    /// CPU costs that the new profile lacks.
+    pub(crate) fn scenario_overrides(
+        &self,
+        session: &Session,
+        scenario: &str,
+        sets: &[(String, String)],
+    ) -> Result<Vec<(String, String)>, Error> {
+        let mut overrides: Vec<_> =
+            self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
+        let original = session.load_scenario(scenario, sets)?;
+        let moved = session.load_scenario(scenario, &[sets, &overrides].concat())?;
+        let covered = work_kinds_with_cpu_cost(&moved);
+        let kept = original.profile.constants.iter();
+        let kept = kept.filter(|it| it.work_kind().is_some_and(|kind| !covered.contains(kind)));
+        overrides.extend(kept.map(|it| (format!("profile.{}", it.name), it.value.clone())));
+        let given = self.latency_overrides(&moved.profile.hardware)?.into_iter();
+        overrides.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
+        Ok(overrides)
+    }
+
     /// Returns the constants of `base` that `--rtt` and `--fsync` override, each as its name, its
     /// new value and the flag as it was typed.
     fn latency_overrides(

@@ -13,6 +13,9 @@ use std::fmt;
 use std::time::Duration;
 
 use host::unit::show_duration;
+use kernel::doc::Problem;
+use kernel::error::Error;
+use kernel::library::LoadError;
 use kernel::profile::Hardware;
 
 use crate::machine::load::parse_duration_in_range;
@@ -91,6 +94,21 @@ impl TolerableFault {
             }
         }
         Ok(disruption)
+    }
+
+    /// Describes why the scenario of a disruption is invalid. The user wrote only the keys of its
+    /// fault, so a problem with one of those does not name the generated file.
+    pub(crate) fn describe_error(error: LoadError) -> String {
+        let LoadError::Data(problems) = error else { return Error::from(error).message };
+        let describe = |problem: &Problem| match problem
+            .key
+            .strip_prefix("fault.")
+            .and_then(|rest| rest.split_once('.'))
+        {
+            Some((_position, key)) => format!("{key}: {}", problem.text),
+            None => problem.to_string(),
+        };
+        problems.iter().map(describe).collect::<Vec<_>>().join("\nerror: ")
     }
 
     /// Whether surviving `self` implies surviving `other`.

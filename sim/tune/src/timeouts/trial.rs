@@ -9,8 +9,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::doc::Problem;
-use kernel::library::LoadError;
 use kernel::outcome::exit;
 use kernel::run::Options;
 use kernel::study::advice::StudyCell;
@@ -155,17 +153,6 @@ impl TimingEvaluation {
     }
 }
 
-/// Describes why the scenario of a disruption is invalid. The user wrote only the keys of its
-/// fault, so a problem with one of those does not name the generated file.
-fn describe_disruption_error(error: LoadError) -> String {
-    let LoadError::Data(problems) = error else { return Error::from(error).message };
-    let describe = |problem: &Problem| match problem.key.strip_prefix("fault.0.") {
-        Some(key) => format!("{key}: {}", problem.text),
-        None => problem.to_string(),
-    };
-    problems.iter().map(describe).collect::<Vec<_>>().join("\nerror: ")
-}
-
 /// Runs the studies of one case with a range of seeds.
 #[derive(Clone)]
 pub struct TimingEvaluator<'a> {
@@ -206,8 +193,9 @@ impl TimingEvaluator<'_> {
                 .collect();
             let file = self.dir.join(format!("{}.toml", test.scenario_name()));
             let scenario = self.session.library.load(&file.to_string_lossy(), &sets);
-            let scenario =
-                Arc::new(scenario.map_err(|error| usage_error(&describe_disruption_error(error)))?);
+            let scenario = Arc::new(
+                scenario.map_err(|error| usage_error(&TolerableFault::describe_error(error)))?,
+            );
             let has_setting = |key: &str, value: &str| {
                 scenario.effective.iter().any(|one| one.key == key && one.value == value)
             };

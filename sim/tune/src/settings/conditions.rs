@@ -1,0 +1,146 @@
+//! The situations in which the requirements must hold: the scenario as it is, each disruption, and
+//! a crash of the leader, which also measures the outage.
+//!
+//! A disruption or the crash takes the place of the scenario's own faults. Two faults at once would
+//! make it a matter of chance which of them an election is blamed on.
+
+use std::fmt;
+use std::time::Duration;
+
+use host::unit::{DurationRange, nanos, show_duration};
+use kernel::error::Error;
+use kernel::internal::{StudyRunRow, Table, Value};
+use kernel::session::{Session, require_known_name};
+
+use super::problem::Problem;
+use super::quantity::round_down;
+use super::requirements::Bound;
+use super::scenario_files::OwnFaults;
+use crate::timeouts::TolerableFault;
+
+/// The time without a leader. Only a scenario whose nodes report their roles has it.
+pub const OUTAGE_METRIC: &str = "no_leader_max";
+/// By default, faults begin between this share of the load and twice that.
+const FAULTS_FROM_SHARE: f64 = 0.2;
+
+/// What happens under a condition.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ConditionKind {
+    NoFaults,
+    /// The faults that every seed of the scenario has.
+    OwnFaults,
+    Disruption(TolerableFault),
+    LeaderCrash,
+}
+
+impl fmt::Display for ConditionKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ConditionKind::NoFaults => f.write_str("without faults"),
+            ConditionKind::OwnFaults => f.write_str("under the scenario's faults"),
+            ConditionKind::Disruption(disruption) => write!(f, "under {disruption}"),
+            ConditionKind::LeaderCrash => f.write_str("after a leader crash"),
+        }
+    }
+}
+
+/// A variant of the scenario, and what its runs must meet.
+#[derive(Clone, Debug)]
+pub struct Condition {
+    pub kind: ConditionKind,
+    /// The path of its scenario.
+    pub file: String,
+    pub bounds: Vec<Bound>,
+    /// A shorter load may have ended the disruption early.
+    pub load_min_ns: u64,
+}
+
+impl Condition {
+    /// The metrics that its runs record.
+    pub fn metrics(&self) -> Vec<String> {
+        recorded_metrics(&self.bounds)
+    }
+}
+
+/// The metric of each bound, followed by [`OUTAGE_METRIC`].
+pub fn recorded_metrics(bounds: &[Bound]) -> Vec<String> {
+    bounds.iter().map(|it| it.metric.clone()).chain([OUTAGE_METRIC.into()]).collect()
+}
+
+/// Writes the conditions of a row. `pilot` is a run of [`Problem::scenario_file`] in that row, with
+/// the [`recorded_metrics`] of the problem's bounds. It shows how long the load is, and whether
+/// there is a leader.
+pub fn write_conditions(
+    session: &Session,
+    problem: &Problem,
+    pilot: &StudyRunRow,
+) -> Result<Vec<Condition>, Error> {
+    let is_measured = |column: usize| pilot.data.get(column).is_some_and(Option::is_some);
+    for (_, bound) in problem.bounds.iter().enumerate().filter(|(column, _)| !is_measured(*column))
+    {
+        let known = session.registry.measures.iter().map(|(name, _)| *name);
+        require_known_name(&bound.metric, known, "--bound: unknown metric")?;
+    }
+    let has_leader = is_measured(problem.bounds.len());
+    let with_default = |mut bounds: Vec<Bound>, metric: &str| {
+        if has_leader && bounds.iter().all(|it| it.metric != metric) {
+            bounds.insert(0, Bound::none_of(metric));
+        }
+        bounds
+    };
+    let bounds = with_default(problem.bounds.clone(), "needless_elections");
+    let when = problem.faults_at.unwrap_or_else(|| {
+        let min = Duration::from_nanos(round_down(FAULTS_FROM_SHARE * pilot.load_ns as f64) as u64);
+        DurationRange { min, max: 2 * min }
+    });
+    let write = |kind, stem: &str, variant: Table, bounds: Vec<Bound>, load_min| {
+        let texts = bounds.iter().map(Bound::to_string);
+        let file = problem.files.write(stem, &variant.set("check.bounds", Value::list(texts)))?;
+        Ok::<_, Error>(Condition { kind, file, bounds, load_min_ns: nanos(load_min) })
+    };
+    let with_fault =
+        |fault: Table| problem.files.variant(OwnFaults::None).append("extra_fault", [fault]);
+    let target = if has_leader { "leader" } else { "one" };
+    let fault = |kind: &str| Table::of_kind(kind).set("on", target).set("when", when);
+    // Rows whose loads differ in length must not share a file.
+    let at = show_duration(when.min);
+
+    let (kind, stem) = match problem.files.certain_fault_count() {
+        0 => (ConditionKind::NoFaults, "no-faults"),
+        _ => (ConditionKind::OwnFaults, "own-faults"),
+    };
+    let variant = problem.files.variant(OwnFaults::Certain);
+    let mut conditions = vec![write(kind, stem, variant, bounds.clone(), Duration::ZERO)?];
+    for (index, disruption) in problem.disruptions.iter().enumerate() {
+        let params = disruption.fault_params.iter().map(|(key, value)| (key, value.as_str()));
+        let entry = fault(&disruption.fault_name).set("lasts", disruption.duration).set_all(params);
+        let condition = write(
+            ConditionKind::Disruption(disruption.clone()),
+            &format!("{}-{}-at-{at}", disruption.fault_name, index + 1),
+            with_fault(entry),
+            // A pause or a partition would excuse an election from being needless.
+            with_default(problem.bounds.clone(), "reelections"),
+            when.max + disruption.duration,
+        )?;
+        session.library.load(&condition.file, &problem.overrides(0, &problem.start())).map_err(
+            |error| {
+                Error::usage(format!(
+                    "--survive '{disruption}': {}",
+                    TolerableFault::describe_error(error)
+                ))
+            },
+        )?;
+        conditions.push(condition);
+    }
+    if has_leader {
+        let variant = with_fault(fault("crash"));
+        conditions.push(write(
+            ConditionKind::LeaderCrash,
+            &format!("crash-at-{at}"),
+            variant,
+            bounds,
+            Duration::ZERO,
+        )?);
+    }
+    Ok(conditions)
+}

@@ -1,0 +1,310 @@
+//! The table that a search produces, and how a row is made from what the search has found.
+
+use std::ops::Range;
+
+use kernel::internal::{RunnerError, StudyRunRow, run_seed_with_breakdown};
+use kernel::outcome::exit;
+use kernel::run::Options;
+use kernel::study::statistics::SummaryStatistics;
+use report::run::labels::HostLabels;
+use report::run::why::describe_election_cause;
+
+use super::conditions::ConditionKind;
+use super::quantity::Quantity;
+use super::requirements::Bound;
+use super::search::{Edge, Finding, Point, Rejection, Requirement, Run};
+use super::trials::{RowTrials, replay_command};
+
+/// More than one in this many inconclusive runs in a confirmation get a warning, as in a sweep.
+const INCONCLUSIVE_ONE_IN: usize = 10;
+
+/// The chosen settings for each value of the varied one.
+pub struct SettingsTable {
+    /// The name of the scenario.
+    pub(super) scenario: String,
+    pub(super) title: String,
+    /// Describes the hardware and how it was modelled.
+    pub(super) setup: String,
+    pub(super) varied: Option<String>,
+    pub(super) settings: Vec<String>,
+    /// Each condition, with the bounds that hold under it.
+    pub(super) conditions: Vec<(ConditionKind, Vec<Bound>)>,
+    pub(super) search_seeds: Range<u64>,
+    /// The margin that was asked for.
+    pub(super) margin: f64,
+    /// An interrupted search has only the first ones.
+    pub(super) rows: Vec<Row>,
+    pub(super) is_complete: bool,
+}
+
+impl SettingsTable {
+    /// Returns 0 if every row has a recommendation for every setting.
+    pub fn exit_code(&self) -> i32 {
+        let codes = self.rows.iter().map(|row| match &row.result {
+            RowResult::Holds(_) if row.is_recommended() => exit::OK,
+            RowResult::Infeasible(misses) if misses.iter().all(Miss::is_inconclusive) => {
+                exit::VACUOUS
+            }
+            _ => exit::NOT_SHOWN,
+        });
+        if self.is_complete { codes.max().unwrap_or(exit::OK) } else { exit::INTERRUPTED }
+    }
+
+    /// Whether an interrupt came before the first row.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+}
+
+pub struct Row {
+    /// The value of the varied setting.
+    pub value: Option<String>,
+    pub result: RowResult,
+    pub warnings: Vec<Warning>,
+}
+
+/// Something that a reader of the row must know.
+pub struct Warning {
+    pub text: String,
+    /// Replays the run that it is about.
+    pub command: Option<String>,
+}
+
+pub enum RowResult {
+    Holds(Confirmed),
+    /// The closest misses of the requirements that were in the way.
+    Infeasible(Vec<Miss>),
+    /// Each candidate failed on new seeds, the last one like this.
+    Unconfirmed(Miss),
+}
+
+/// Values that have held on seeds which the search did not use.
+pub struct Confirmed {
+    pub settings: Vec<ChosenSetting>,
+    pub derived: Vec<(String, String)>,
+    pub seeds: Range<u64>,
+    /// The time without a leader after its crash, in milliseconds.
+    pub outage_ms: Option<SummaryStatistics>,
+}
+
+pub struct ChosenSetting {
+    pub value: Quantity,
+    /// The last value that held, with the other settings as chosen.
+    pub edge: Quantity,
+    /// The distance between the two, as a fraction of the smaller.
+    pub margin: f64,
+    pub limit: Limit,
+}
+
+/// Why a setting goes no further.
+pub enum Limit {
+    /// The next value, and the run in which it fails.
+    Requirement(Quantity, Box<Miss>),
+    /// The user's limit, which has at least the margin.
+    Given,
+    /// No run failed at any value, so the setting gets no recommendation.
+    Nothing,
+}
+
+/// A run that did not meet a requirement.
+pub struct Miss {
+    /// The chosen settings in that run.
+    pub values: Vec<(String, String)>,
+    pub requirement: Requirement,
+    /// What was measured or violated.
+    pub text: String,
+    pub condition: ConditionKind,
+    /// What delayed the heartbeat, if an election without a disruption is the problem.
+    pub cause: Option<String>,
+    pub seed: u64,
+    /// Replays the run.
+    pub command: String,
+}
+
+impl Miss {
+    pub fn is_inconclusive(&self) -> bool {
+        self.requirement == Requirement::Conclusive
+    }
+
+    /// What failed, under which condition, and why.
+    pub fn describe(&self) -> String {
+        let cause = self.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("{} {}{cause}", self.text, self.condition)
+    }
+}
+
+impl Confirmed {
+    /// The smallest margin of a recommended setting.
+    pub fn margin(&self) -> Option<f64> {
+        let recommended = self.settings.iter().filter(|it| it.recommendation().is_some());
+        recommended.map(|it| it.margin).min_by(f64::total_cmp)
+    }
+}
+
+impl ChosenSetting {
+    /// The value next to the edge, if it fails.
+    pub fn failing_value(&self) -> Option<&Quantity> {
+        if let Limit::Requirement(value, _) = &self.limit { Some(value) } else { None }
+    }
+
+    /// The run in which [`Self::failing_value`] fails.
+    pub fn failing_run(&self) -> Option<&Miss> {
+        if let Limit::Requirement(_, miss) = &self.limit { Some(miss) } else { None }
+    }
+
+    pub fn describe_limit(&self) -> String {
+        match &self.limit {
+            Limit::Requirement(_, miss) => miss.describe(),
+            Limit::Given => format!("{} is the limit of the search", self.value.lower_end()),
+            Limit::Nothing => "no value fails".into(),
+        }
+    }
+
+    pub fn recommendation(&self) -> Option<&Quantity> {
+        (!matches!(self.limit, Limit::Nothing)).then_some(&self.value)
+    }
+}
+
+impl Row {
+    pub fn confirmed(&self) -> Option<&Confirmed> {
+        if let RowResult::Holds(confirmed) = &self.result { Some(confirmed) } else { None }
+    }
+
+    /// The runs that show why no values hold.
+    pub fn misses(&self) -> &[Miss] {
+        match &self.result {
+            RowResult::Holds(_) => &[],
+            RowResult::Infeasible(misses) => misses,
+            RowResult::Unconfirmed(miss) => std::slice::from_ref(miss),
+        }
+    }
+
+    pub fn is_recommended(&self) -> bool {
+        self.confirmed()
+            .is_some_and(|it| it.settings.iter().all(|it| it.recommendation().is_some()))
+    }
+
+    /// Describes what the search has found with `trials`, from the runs that those have stored.
+    pub fn of(finding: &Finding, trials: &mut RowTrials<'_, '_>) -> Result<Row, RunnerError> {
+        let mut warnings = Vec::new();
+        let result = match finding {
+            Finding::Confirmed { point, edges, seeds } => {
+                let mut settings = Vec::new();
+                for (index, edge) in edges.iter().enumerate() {
+                    settings.push(chosen_setting(trials, index, point[index], edge)?);
+                }
+                let outage_ms = review_confirmation(trials, point, seeds, &mut warnings)?;
+                let derived = trials.problem.derived_values(trials.row, point);
+                RowResult::Holds(Confirmed { settings, derived, seeds: seeds.clone(), outage_ms })
+            }
+            Finding::Infeasible(rejections) => RowResult::Infeasible(
+                rejections.iter().map(|it| miss(trials, it)).collect::<Result<_, _>>()?,
+            ),
+            Finding::Unconfirmed(rejection) => RowResult::Unconfirmed(miss(trials, rejection)?),
+        };
+        if let Some(rejection) = trials.safety_violation.clone() {
+            let miss = miss(trials, &rejection)?;
+            let text = format!("{}. Other values may only make that rarer.", miss.describe());
+            warnings.push(Warning { text, command: Some(miss.command) });
+        }
+        let value = trials.problem.row_value(trials.row).map(|(_, value)| value);
+        Ok(Row { value, result, warnings })
+    }
+}
+
+fn chosen_setting(
+    trials: &mut RowTrials<'_, '_>,
+    index: usize,
+    rung: usize,
+    edge: &Edge,
+) -> Result<ChosenSetting, RunnerError> {
+    let setting = &trials.problem.settings[index];
+    let limit = match &edge.beyond {
+        Some(rejection) if edge.is_set_by_a_run() => {
+            let value = setting.value(rejection.point[index]);
+            Limit::Requirement(value, Box::new(miss(trials, rejection)?))
+        }
+        _ if setting.ladder.limit.is_some() => Limit::Given,
+        _ => Limit::Nothing,
+    };
+    Ok(ChosenSetting {
+        value: setting.value(rung),
+        edge: setting.value(edge.rung),
+        margin: setting.ladder.distance(edge.rung, rung),
+        limit,
+    })
+}
+
+fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, RunnerError> {
+    let Rejection { point, run, .. } = rejection;
+    let RowTrials { session, problem, conditions, .. } = *trials;
+    let condition = &conditions[run.condition];
+    let row = trials.result(point, *run)?;
+    let seed = row.as_ref().map_or(run.seed, |row| row.seed);
+    let overrides = problem.overrides(trials.row, point);
+    let breach = rejection.main_breach();
+
+    let is_election =
+        breach.requirement == Requirement::Bound(Bound::none_of("needless_elections").to_string());
+    let mut cause = None;
+    if is_election && !matches!(condition.kind, ConditionKind::Disruption(_)) {
+        // Only an observed run knows what a heartbeat has waited for.
+        let scenario = session.load_scenario(&condition.file, &overrides)?;
+        let observed = run_seed_with_breakdown(session, &scenario, &Options::seed(seed))?;
+        cause = observed
+            .breakdown
+            .and_then(|it| describe_election_cause(&it, &HostLabels::of(&scenario)));
+    }
+    Ok(Miss {
+        values: problem.chosen_values(point),
+        requirement: breach.requirement.clone(),
+        text: breach.text.clone(),
+        condition: condition.kind.clone(),
+        cause,
+        seed,
+        command: replay_command(session, &condition.file, seed, overrides),
+    })
+}
+
+/// Warns of what a confirmation has not tested, and returns the outage after its crashes.
+fn review_confirmation(
+    trials: &mut RowTrials<'_, '_>,
+    point: &Point,
+    seeds: &Range<u64>,
+    warnings: &mut Vec<Warning>,
+) -> Result<Option<SummaryStatistics>, RunnerError> {
+    let mut outage_ms = None;
+    let mut warn = |text| warnings.push(Warning { text, command: None });
+    for (index, condition) in trials.conditions.iter().enumerate() {
+        let mut rows: Vec<StudyRunRow> = Vec::new();
+        for seed in seeds.clone() {
+            rows.push(
+                trials.result(point, Run { condition: index, seed })?.expect("the point has held"),
+            );
+        }
+        let replaced = rows.iter().filter(|row| !seeds.contains(&row.seed)).count();
+        if replaced > rows.len() / INCONCLUSIVE_ONE_IN {
+            warn(format!(
+                "{replaced} of {} runs {} were inconclusive, and were replaced with other seeds.",
+                rows.len(),
+                condition.kind
+            ));
+        }
+        match &condition.kind {
+            ConditionKind::Disruption(disruption)
+                if rows.iter().all(|row| !row.unmet_faults.is_empty()) =>
+            {
+                warn(format!("{disruption} delayed nothing in any run, so it has tested nothing."));
+            }
+            ConditionKind::LeaderCrash => {
+                // `needless_elections` is cut off with the outage, so a run that held has all of it.
+                let outage_ns = |row: &StudyRunRow| Some((*row.data.last()?)?.0);
+                let values: Vec<f64> =
+                    rows.iter().filter_map(outage_ns).map(|ns| ns as f64 / 1e6).collect();
+                outage_ms = SummaryStatistics::of(&values);
+            }
+            _ => {}
+        }
+    }
+    Ok(outage_ms)
+}

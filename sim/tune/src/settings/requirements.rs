@@ -1,0 +1,197 @@
+//! Judges one run. It holds only if it shows that every requirement is met: a run that has not
+//! tested one of them is inconclusive, and never counts for a value.
+
+use std::fmt;
+
+use host::human::{format_bytes, format_significant};
+use kernel::check::{Measure, MetricUnit};
+use kernel::internal::StudyRunRow;
+use kernel::outcome::Verdict;
+use kernel::scenario::{Compare, Symptom};
+
+use super::conditions::Condition;
+use super::quantity::Quantity;
+use super::search::{Breach, Requirement};
+use crate::machine::format_ns;
+
+/// A limit on a metric, as in `check.bounds`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bound {
+    pub(super) metric: String,
+    compare: Compare,
+    /// As written, because its unit is that of the metric.
+    value: String,
+}
+
+impl Bound {
+    /// Parses `METRIC <= VALUE`, or the same with `>=` or `==`.
+    pub fn parse(text: &str) -> Result<Bound, String> {
+        let is_valid = |(metric, _, value): &(&str, Compare, &str)| {
+            !metric.is_empty() && Quantity::parse(value).is_some_and(|it| !it.is_range())
+        };
+        let (metric, compare, value) = Compare::split(text).filter(is_valid).ok_or(
+            "expected a metric, `<=`, `>=` or `==`, and a value, as in 'write_p99 <= 50ms'",
+        )?;
+        Ok(Bound { metric: metric.into(), compare, value: value.into() })
+    }
+
+    /// The bound that allows no event of the kind that `metric` counts.
+    pub(super) fn none_of(metric: &str) -> Bound {
+        Bound { metric: metric.into(), compare: Compare::AtMost, value: "0".into() }
+    }
+
+    /// Whether both limit the same metric from the same side.
+    pub(super) fn replaces(&self, other: &Bound) -> bool {
+        self.metric == other.metric
+            && (self.compare == Compare::AtLeast) == (other.compare == Compare::AtLeast)
+    }
+
+    fn breach(&self, measure: &Measure) -> Option<Breach> {
+        // A value with the wrong unit is an error in every run that gets as far as its bounds.
+        if Symptom::holds(self.compare, &self.value, measure).unwrap_or(true) {
+            return None;
+        }
+        let (excess, operator) = match self.compare {
+            Compare::AtMost => (measure.number(), ">"),
+            Compare::AtLeast => (-measure.number(), "<"),
+            Compare::Equal => (measure.number(), "!="),
+        };
+        let text = format!("{} {} {operator} {}", self.metric, format_measure(measure), self.value);
+        Some(Breach { requirement: Requirement::Bound(self.to_string()), excess, text })
+    }
+}
+
+impl fmt::Display for Bound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let operator = match self.compare {
+            Compare::AtMost => "<=",
+            Compare::AtLeast => ">=",
+            Compare::Equal => "==",
+        };
+        write!(f, "{} {operator} {}", self.metric, self.value)
+    }
+}
+
+fn format_measure(measure: &Measure) -> String {
+    match measure.unit {
+        MetricUnit::Time => format_ns(measure.value),
+        MetricUnit::Bytes => format_bytes(measure.value),
+        MetricUnit::Rate => format!("{}/s", format_significant(measure.number(), 3)),
+        MetricUnit::Count | MetricUnit::Ratio => format_significant(measure.number(), 3),
+    }
+}
+
+/// What a run shows.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Judgement {
+    Holds,
+    /// Never empty.
+    Breaks(Vec<Breach>),
+    /// The run shows neither, for this reason.
+    Inconclusive(String),
+}
+
+/// Judges a run of `condition`, whose first columns are the metrics of its bounds.
+pub fn judge(condition: &Condition, row: &StudyRunRow) -> Judgement {
+    let measure = |column: usize| {
+        let (value, unit) = (*row.data.get(column)?)?;
+        Some(Measure { name: "", value, unit })
+    };
+    // A metric that was cut off is only a lower bound, so it can still exceed an upper limit.
+    let is_cut_off = |column: usize| row.cut_off_columns.contains(&column);
+    let bounds = || condition.bounds.iter().enumerate();
+    let decided =
+        bounds().filter(|(column, it)| it.compare != Compare::AtLeast || !is_cut_off(*column));
+    let mut breaches: Vec<Breach> =
+        decided.filter_map(|(column, bound)| bound.breach(&measure(column)?)).collect();
+    if let Some(violation) = &row.violation {
+        let sentence = violation.text.lines().next().unwrap_or_default();
+        breaches.push(Breach {
+            requirement: Requirement::Check(violation.check.clone()),
+            excess: 0.0,
+            text: format!("{} fails ({sentence})", violation.check),
+        });
+    }
+    if !breaches.is_empty() {
+        return Judgement::Breaks(breaches);
+    }
+
+    let unproven = bounds().find_map(|(column, Bound { metric, compare, .. })| {
+        if measure(column).is_none() {
+            return Some(format!("the run has no metric `{metric}`"));
+        }
+        (is_cut_off(column) && *compare != Compare::AtLeast)
+            .then(|| format!("the end of the load cut `{metric}` off; lengthen the load"))
+    });
+    let unfired = row.unfired_faults.first().or(row.late_faults.first());
+    let reason = match row.verdict {
+        Verdict::Pass => None,
+        _ if row.killed_its_worker() => {
+            Some("the run exceeded --memory or --seed-timeout, or crashed".into())
+        }
+        other => row
+            .undecided
+            .clone()
+            .or(unproven.clone())
+            .or(Some(format!("the verdict is `{}`", other.word()))),
+    };
+    let reason = reason
+        .or_else(|| unfired.map(|kind| format!("the fault `{kind}` did not fire during the load")))
+        .or_else(|| {
+            (row.load_ns < condition.load_min_ns).then(|| {
+                let load = format_ns(row.load_ns);
+                format!("the load ended after {load}, before the disruption was over; lengthen it")
+            })
+        })
+        .or(unproven);
+    reason.map_or(Judgement::Holds, Judgement::Inconclusive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::conditions::ConditionKind;
+    use super::*;
+
+    /// Judges a run of 3 s with these JSON fields against `write_max <= 1s`.
+    fn judge_fields(fields: &str, write_max_ms: Option<u64>) -> Judgement {
+        let value = write_max_ms.map_or("null".into(), |ms| (ms * 1_000_000).to_string());
+        let line = format!(r#"{{"cell":"c","seed":0,"units":["ms"],"values":[{value}],{fields}}}"#);
+        let condition = Condition {
+            kind: ConditionKind::NoFaults,
+            file: String::new(),
+            bounds: vec![Bound::parse("write_max <= 1s").unwrap()],
+            load_min_ns: 2_000_000_000,
+        };
+        judge(&condition, &StudyRunRow::parse(&line).unwrap())
+    }
+
+    const PASS: &str = r#""verdict":"pass","class":"","load_ns":3000000000"#;
+
+    #[test]
+    fn run_that_has_not_tested_everything_never_holds() {
+        assert_eq!(judge_fields(PASS, Some(900)), Judgement::Holds);
+        for (fields, value, reason) in [
+            (PASS.to_string(), None, "no metric `write_max`"),
+            (format!(r#"{PASS},"cut_off_columns":[0]"#), Some(900), "cut `write_max` off"),
+            (format!(r#"{PASS},"unfired_faults":["pause"]"#), Some(900), "`pause` did not fire"),
+            (format!(r#"{PASS},"late_faults":["crash"]"#), Some(900), "`crash` did not fire"),
+            (PASS.replace("3000000000", "1000000000"), Some(900), "before the disruption was over"),
+            (PASS.replace("pass", "vacuous") + r#","undecided":"no acks""#, Some(900), "no acks"),
+            (PASS.replace("pass", "unknown"), Some(900), "`unknown`"),
+            (PASS.replace("pass", "fail"), Some(900), "`fail`"),
+        ] {
+            let judgement = judge_fields(&fields, value);
+            assert!(
+                matches!(&judgement, Judgement::Inconclusive(why) if why.contains(reason)),
+                "{fields}: {judgement:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn metric_that_was_cut_off_can_still_exceed_its_bound() {
+        let judgement = judge_fields(&format!(r#"{PASS},"cut_off_columns":[0]"#), Some(1_500));
+        let Judgement::Breaks(breaches) = judgement else { panic!("{judgement:?}") };
+        assert_eq!(breaches[0].text, "write_max 1.5 s > 1s");
+    }
+}
