@@ -7,3 +7,4 @@ mod overrides;
 pub mod probe;
 mod study;
 mod tune;
+mod tune_scenario;

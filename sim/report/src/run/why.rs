@@ -112,10 +112,13 @@ pub fn render_why_section(why: Why<'_>, fix: Option<&OutcomeWithEvidence>) -> St
     text
 }
 
-/// Names what most delayed the heartbeat before the run's first election that no crash caused.
+/// Names what most delayed a heartbeat before the run's elections that no crash caused.
 pub fn describe_election_cause(breakdown: &TimeBreakdown, labels: &HostLabels) -> Option<String> {
-    let lapse = breakdown.lapses.iter().find(|lapse| lapse.candidate.is_some())?;
-    let mut share = lapse.delay.shares.first()?.clone();
+    let elections = || breakdown.lapses.iter().filter(|lapse| lapse.candidate.is_some());
+    let Some(mut share) = elections().find_map(|lapse| lapse.delay.shares.first()).cloned() else {
+        let has_stepped_down = elections().any(|lapse| lapse.kind == LapseKind::SteppedDown);
+        return has_stepped_down.then(|| "the leader stepped down".into());
+    };
     // The work is the cause; the queue behind it is only how it delays the heartbeat.
     share.queue = None;
     (share.wait != Wait::Unattributed).then(|| describe_share(&share, labels))

@@ -179,6 +179,7 @@ mod tests {
             cut_off_columns: vec![1],
             extrapolations: Vec::new(),
             violation: None,
+            costs_file: None,
             undecided: Some("no leader".to_string()),
             cell: "c0ffee".to_string(),
             seed,

@@ -2,6 +2,8 @@
 //! `results.jsonl`. Values are kept as integer nanoseconds and bytes. The study converts and
 //! aggregates them after all runs have finished.
 
+use std::path::PathBuf;
+
 use seed::check::MetricUnit;
 use seed::internal::Extrapolation;
 use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, Violation, exit};
@@ -49,6 +51,9 @@ pub struct StudyRunRow {
     /// The first reason why the run is vacuous or unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undecided: Option<String>,
+    /// The file with the measured costs of a run that did not pass, which its replay needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub costs_file: Option<PathBuf>,
 }
 
 /// What stands for a check in the violations of `check.bounds`.
@@ -120,6 +125,7 @@ impl StudyRunRow {
             cut_off_columns: (0..metrics.len()).filter(is_cut_off).collect(),
             violation: outcome.violations.iter().find(|it| it.check != BOUNDS_CHECK_NAME).cloned(),
             undecided: outcome.undecided.first().cloned(),
+            costs_file: None,
         }
     }
 
@@ -139,6 +145,7 @@ impl StudyRunRow {
             extrapolations: Vec::new(),
             violation: None,
             undecided: None,
+            costs_file: None,
         }
     }
 

@@ -7,18 +7,21 @@
 //! deterministic.
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::Size;
 use seed::internal::try_run;
+use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::cell::CellInputs;
 use super::row::StudyRunRow;
-use crate::error::{Error, run_error_exit_code};
+use crate::costs::save_costs_of_run;
+use crate::error::Error;
 use crate::session::Session;
 use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
@@ -36,6 +39,12 @@ pub struct SeedNotRunResponse {
     pub unrun: String,
     /// The exit code with which the study ends.
     pub exit_code: i32,
+}
+
+impl SeedNotRunResponse {
+    fn new(seed: u64, error: Error) -> SeedNotRunResponse {
+        SeedNotRunResponse { seed, unrun: error.message, exit_code: error.exit_code }
+    }
 }
 
 /// A request to run a range of seeds in one cell.
@@ -73,30 +82,39 @@ pub fn serve_study_requests(
             match session.load_scenario(&cell.scenario, &cell.overrides) {
                 Ok(scenario) => loaded = Some((cell.clone(), cell.hash(&scenario), scenario)),
                 // The parent has loaded it, so a file has changed since.
-                Err(Error { exit_code, message }) => {
-                    send_response(&SeedNotRunResponse {
-                        seed: seeds.start,
-                        unrun: message,
-                        exit_code,
-                    });
+                Err(error) => {
+                    send_response(&SeedNotRunResponse::new(seeds.start, error));
                     continue;
                 }
             }
         }
         let (_, hash, scenario) = loaded.as_ref().expect("the cell has been loaded");
         for seed in seeds {
-            let options = Options::seed(seed);
-            match try_run(scenario, session.registry, &options, Default::default(), None) {
-                Ok(run) => send_response(&StudyRunRow::of(hash, &run.outcome, &cell.metrics)),
-                Err(error) => send_response(&SeedNotRunResponse {
-                    seed,
-                    unrun: error.to_string(),
-                    exit_code: run_error_exit_code(&error),
+            match run_seed(session, scenario, seed) {
+                Ok((outcome, costs_file)) => send_response(&StudyRunRow {
+                    costs_file,
+                    ..StudyRunRow::of(hash, &outcome, &cell.metrics)
                 }),
+                Err(error) => send_response(&SeedNotRunResponse::new(seed, error)),
             }
         }
     }
     Ok(())
+}
+
+/// Also saves the costs that a run which did not pass has measured, and returns their file.
+fn run_seed(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    seed: u64,
+) -> Result<(Outcome, Option<PathBuf>), Error> {
+    let run = try_run(scenario, session.registry, &Options::seed(seed), Default::default(), None);
+    let outcome = run.map_err(|error| Error::of_run("", &error))?.outcome;
+    if !outcome.failed() {
+        return Ok((outcome, None));
+    }
+    let costs_file = save_costs_of_run(session, scenario, seed, &outcome.digest)?;
+    Ok((outcome, costs_file))
 }
 
 #[cfg(test)]

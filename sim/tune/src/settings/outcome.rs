@@ -13,7 +13,7 @@ use super::conditions::ConditionKind;
 use super::quantity::Quantity;
 use super::requirements::Bound;
 use super::search::{Edge, Finding, Point, Rejection, Requirement, Run};
-use super::trials::{RowTrials, replay_command};
+use super::trials::{RowTrials, replay_command, replay_overrides};
 
 /// More than one in this many inconclusive runs in a confirmation get a warning, as in a sweep.
 const INCONCLUSIVE_ONE_IN: usize = 10;
@@ -241,7 +241,7 @@ fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, R
     let condition = &conditions[run.condition];
     let row = trials.result(point, *run)?;
     let seed = row.as_ref().map_or(run.seed, |row| row.seed);
-    let overrides = problem.overrides(trials.row, point);
+    let overrides = replay_overrides(problem.overrides(trials.row, point), row.as_ref());
     let breach = rejection.main_breach();
 
     let is_election =
@@ -249,7 +249,7 @@ fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, R
     let mut cause = None;
     if is_election && !matches!(condition.kind, ConditionKind::Disruption(_)) {
         // Only an observed run knows what a heartbeat has waited for.
-        let scenario = session.load_scenario(&condition.file, &overrides)?;
+        let scenario = session.load_scenario(&condition.file, &overrides.settings)?;
         let observed = run_seed_with_breakdown(session, &scenario, &Options::seed(seed))?;
         cause = observed
             .breakdown
@@ -262,7 +262,7 @@ fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, R
         condition: condition.kind.clone(),
         cause,
         seed,
-        command: replay_command(session, &condition.file, seed, overrides),
+        command: replay_command(session, &condition.file, seed, &overrides),
     })
 }
 

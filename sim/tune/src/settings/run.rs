@@ -11,6 +11,7 @@ use kernel::error::Error;
 use kernel::internal::{
     Cell, CellInputs, CellRunner, CellRunnerConfig, RunnerError, StudyRunRow, programs_hash,
 };
+use kernel::outcome::exit;
 use kernel::parallel::ShouldStopFn;
 use kernel::program_hosts;
 use kernel::session::Session;
@@ -21,7 +22,7 @@ use super::outcome::{Row, SettingsTable};
 use super::problem::Problem;
 use super::request::TuningRequest;
 use super::search::{Finding, Point, SearchPlan, search};
-use super::trials::{RowTrials, format_values, replay_command};
+use super::trials::{RowTrials, format_values, replay_command, replay_overrides};
 use crate::machine::describe_latencies;
 
 const SEED_COUNT_MAX: u64 = 10_000;
@@ -159,17 +160,19 @@ fn run_pilot(
         metrics: recorded_metrics(&problem.bounds),
     };
     let scenario = session.load_scenario(&inputs.scenario, &inputs.overrides)?;
-    let command = replay_command(session, &inputs.scenario, seed, inputs.overrides.clone());
-    let cell = Cell::new("the starting values".into(), inputs, &scenario);
+    let cell = Cell::new("the starting values".into(), inputs.clone(), &scenario);
     let pilot = runner.run_first(&[(Arc::new(cell), seed)])?;
     if pilot.load_ns == 0 {
         let why =
             pilot.violation.as_ref().map(|it| it.text.as_str()).or(pilot.undecided.as_deref());
         let why = why.or(pilot.failure_name()).unwrap_or("it has no workload");
+        let overrides = replay_overrides(inputs.overrides, Some(&pilot));
+        let command = replay_command(session, &inputs.scenario, seed, &overrides);
         let text = format!(
             "with the starting values, the scenario does not get to its load: {why}\n  see: {command}"
         );
-        return Err(Error::new(pilot.exit_code().max(kernel::outcome::exit::SAFETY), text).into());
+        let code = Some(pilot.exit_code()).filter(|code| *code != exit::OK);
+        return Err(Error::new(code.unwrap_or(exit::VACUOUS), text).into());
     }
     Ok(pilot)
 }

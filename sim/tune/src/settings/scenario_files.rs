@@ -47,7 +47,8 @@ impl ScenarioFiles {
         let title = scalar(written, "title").unwrap_or(&name);
         let mut common = Table::new().set("title", title).set("like", like);
         if runs_programs(written) && written.get("computation").is_none() {
-            common = charge_computation(common);
+            // A timeout that ignores how long its program computes would be too short.
+            common = common.set("computation", "charged");
         }
         if written.get("swarm.kinds_off").is_some() {
             common = common.set("swarm.kinds_off", "0%");
@@ -111,13 +112,6 @@ impl ScenarioFiles {
         write_atomically(&path, &variant.to_toml())?;
         Ok(relative_to_cwd(&path))
     }
-}
-
-/// A timeout that ignores the time which its program computes would be too short.
-fn charge_computation(scenario: Table) -> Table {
-    let is_supported =
-        kernel::scenario::keys::table_schemas()[0].1.iter().any(|it| it.name == "computation");
-    scenario.set_some("computation", is_supported.then_some("charged"))
 }
 
 /// The name of a scenario, and how a file in another directory refers to it.

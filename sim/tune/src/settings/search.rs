@@ -27,7 +27,10 @@ use std::ops::Range;
 
 /// The distances in rungs at which a repair looks for a value that helps. Positive ones lead away
 /// from rung 0, which is where most requirements are met. Ten rungs are about a factor of ten.
-const REPAIR_STEPS: [isize; 9] = [2, 5, 10, -2, -5, 20, -10, 40, -20];
+const REPAIR_STEPS: [isize; 6] = [2, 5, 10, -2, -5, -10];
+/// The last resort for a bound whose metric shows no progress, such as a count of elections. A run
+/// with extreme values can be very slow, so a check that keeps failing does not get it.
+const FAR_REPAIR_STEP: isize = 20;
 /// The moves after which a repair gives up, in case two requirements push a setting back and forth.
 const REPAIR_MOVES_MAX: usize = 64;
 /// The rounds of step 2 in which a setting may move towards rung 0. The later ones only add margin,
@@ -329,7 +332,8 @@ impl<T: Trials> Search<'_, T> {
         settings.sort_by_key(|setting| self.cured_by.get(requirement) != Some(setting));
         let mut closest = rejection.clone();
         let mut leads_back = false;
-        for step in REPAIR_STEPS {
+        let far_step = matches!(requirement, Requirement::Bound(_)).then_some(FAR_REPAIR_STEP);
+        for step in REPAIR_STEPS.into_iter().chain(far_step) {
             for &setting in &settings {
                 let allowed = self.plan.ladders[setting].allowed();
                 let mut cured = point[setting]
@@ -357,7 +361,16 @@ impl<T: Trials> Search<'_, T> {
                 leads_back = true;
             }
         }
-        Ok(if leads_back { Cure::OnlyVisited } else { Cure::Impossible { closest } })
+        if leads_back {
+            return Ok(Cure::OnlyVisited);
+        }
+        // If the metric was best at the end of the reach, the cure may be beyond it.
+        let distance = closest.point.iter().zip(point).map(|(a, b)| a.abs_diff(*b)).max();
+        let is_at_reach = REPAIR_STEPS.iter().all(|step| Some(step.unsigned_abs()) <= distance);
+        if is_at_reach && !visited.contains(&closest.point) {
+            return Ok(Cure::Found(closest.point));
+        }
+        Ok(Cure::Impossible { closest })
     }
 
     /// Whether the run of `closest` meets its main requirement at `point`. Updates `closest` if it
@@ -447,6 +460,7 @@ impl<T: Trials> Search<'_, T> {
 
 /// The result of looking for a move that meets one requirement in one run.
 enum Cure {
+    /// The run meets the requirement at this point, or at least comes closer to it.
     Found(Point),
     /// The moves that help lead to points that have failed another requirement.
     OnlyVisited,

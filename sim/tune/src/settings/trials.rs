@@ -153,16 +153,23 @@ impl Trials for RowTrials<'_, '_> {
     }
 }
 
-/// The command that runs `seed` of the scenario in `file` with these `overrides`.
+/// The changes with which `run` repeats `row`, which is the result of a run with `settings`.
+pub fn replay_overrides(
+    settings: Vec<(String, String)>,
+    row: Option<&StudyRunRow>,
+) -> RunOverrides {
+    RunOverrides::from_settings(settings).with_costs(row.and_then(|row| row.costs_file.as_deref()))
+}
+
+/// The command that runs `seed` of the scenario in `file`.
 pub fn replay_command(
     session: &Session,
     file: &str,
     seed: u64,
-    overrides: Vec<(String, String)>,
+    overrides: &RunOverrides,
 ) -> String {
     let program = session.registry.launch_command();
-    let arguments = RunOverrides::from_settings(overrides).to_shell_arguments();
-    format!("{program} run {} --seed {seed}{arguments}", shell_quote(file))
+    format!("{program} run {} --seed {seed}{}", shell_quote(file), overrides.to_shell_arguments())
 }
 
 /// `NAME=VALUE` for each setting.
