@@ -23,7 +23,7 @@ pub use crate::costs::save_costs_in;
 pub use crate::default_faults::{CLIENT_START_DELAY, default_faults, fault_during_load};
 use crate::error::Error;
 pub use crate::external_programs::has_images;
-pub use crate::library::TUNE_TABLE;
+pub use crate::library::{TUNE_TABLE, find_set_key};
 use crate::session::Session;
 pub use crate::session::save_costs_of_run;
 pub use crate::shrink::strategy::last_occurrence;

@@ -611,8 +611,17 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
 
 /// Returns the full key that `--set` resolves `key` to, or `None` if it is unknown or ambiguous.
 pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
+    find_set_key(scenario, key).ok()
+}
+
+/// Like [`full_set_key`], with the reason why there is none.
+#[doc(hidden)]
+pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, String> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
-    resolve_set_key(key, &known).ok()
+    resolve_set_key(key, &known).map_err(|error| match error {
+        ScenarioError::UnknownKey { text, .. } | ScenarioError::AmbiguousKey { text, .. } => text,
+        _ => unreachable!("resolving a key reads no file"),
+    })
 }
 
 #[cfg(feature = "full")]

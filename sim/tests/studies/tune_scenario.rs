@@ -15,11 +15,11 @@ use crate::program::{assert_golden, parse_json_lines, scratch_dir, wavetank_comm
 const SCENARIO: &str = r#"
 title = "A small store"
 profile = "ssd_lan"
-boot = "{boot_time}"
+boot = "{warm_up}"
 duration = "1min"
 
 [vars]
-boot_time = "1s"
+warm_up = "1s"
 
 [cluster]
 node = "store"
@@ -42,7 +42,7 @@ always = ["election_safety"]
 
 [tune]
 choose = ["election_timeout"]
-derive = ["boot_time = election_timeout * 5"]
+derive = ["warm_up = election_timeout * 5"]
 survive = ["pause 300ms"]
 "#;
 
@@ -122,7 +122,8 @@ fn conflicting_requirements_are_both_named_with_their_values() {
     let row = &json_of(&dir, &tune_arguments(&["--bound=no_leader_max <= 120ms"]), 5)["rows"][0];
     assert_eq!(row["status"], "infeasible");
     let misses = row["misses"].as_array().unwrap();
-    let outage = misses.iter().find(|miss| miss["requirement"] == "no_leader_max <= 120ms").unwrap();
+    let outage =
+        misses.iter().find(|miss| miss["requirement"] == "no_leader_max <= 120ms").unwrap();
     assert!(misses.iter().any(|miss| miss["requirement"] == "reelections <= 0"), "{row}");
     assert!(replay(&dir, outage)["measures"]["no_leader_max"].as_f64() > Some(120.0));
 }
@@ -166,7 +167,7 @@ fn mistakes_are_rejected_with_a_hint() {
         ("--choose=heartbeat >= 10", 64, "does not have the unit"),
         ("--derive=heartbeat = election_timout / 5", 64, "did you mean `election_timeout`"),
         ("--derive=heartbeat = election_timeout + 5", 64, "units of the formula"),
-        ("--derive=heartbeat = boot_time / 5", 64, "is derived itself"),
+        ("--derive=heartbeat = warm_up / 5", 64, "is derived itself"),
         ("--vary=hots=3,5", 64, "did you mean `hosts`"),
         ("--vary=hosts=3,many", 65, "many"),
         ("--set=election_timeout=1s..2s", 64, "no setting of mine.toml to choose"),
@@ -185,7 +186,8 @@ fn mistakes_are_rejected_with_a_hint() {
 
 fn stored_run_count(dir: &Path) -> usize {
     let searches = fs::read_dir(dir.join("out")).into_iter().flatten().flatten();
-    let results = searches.filter_map(|it| fs::read_to_string(it.path().join("runs/results.jsonl")).ok());
+    let results =
+        searches.filter_map(|it| fs::read_to_string(it.path().join("runs/results.jsonl")).ok());
     results.map(|text| text.lines().count()).sum()
 }
 
@@ -254,9 +256,11 @@ fn sentinel_waits_longer_than_its_master_is_paused() {
     // The suite's files come from the binary, as in a package.
     let dir = std::env::temp_dir().join(format!("wavetank-sentinel-{}", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
-    let arguments = ["tune", "redis_sentinel", "--seeds=0..1", "--survive=pause 2s", "--margin=100%"];
+    let arguments =
+        ["tune", "redis_sentinel", "--seeds=0..1", "--survive=pause 2s", "--margin=100%"];
     let row = &json_of(&dir, &arguments, 0)["rows"][0];
-    let holds_to: u64 = row["settings"]["down_after_ms"]["holds_to"].as_str().unwrap().parse().unwrap();
+    let holds_to: u64 =
+        row["settings"]["down_after_ms"]["holds_to"].as_str().unwrap().parse().unwrap();
     // A sentinel pings once a second, and waits from the first ping that gets no reply.
     assert!((1_000..=3_000).contains(&holds_to), "{row}");
     fs::remove_dir_all(&dir).unwrap();

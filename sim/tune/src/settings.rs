@@ -13,6 +13,7 @@
 mod conditions;
 mod export;
 mod layout;
+mod names;
 mod outcome;
 mod problem;
 mod quantity;
@@ -21,6 +22,7 @@ mod requirements;
 mod run;
 mod scenario_files;
 mod search;
+mod setting;
 mod syntax;
 mod trials;
 

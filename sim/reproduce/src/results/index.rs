@@ -50,7 +50,9 @@ pub(super) fn render_results_index(session: &Session, all: &[Arc<Scenario>], dir
             summarise_study_page(&read(&file)),
         ]
     };
-    let studies = library.study_names_for_listing().into_iter().map(study).collect();
+    let has_study_page = |name: &String| dir.join(format!("studies/{name}.txt")).exists();
+    let studies = library.study_names_for_listing().into_iter().filter(has_study_page);
+    let studies = studies.map(study).collect();
     section("Studies: one question across many settings", ["file", "question", "result"], studies);
     let fix = |s: &Scenario| s.shows.as_ref().and_then(|shows| shows.cure.clone());
     let fixes: BTreeSet<String> = all.iter().filter_map(|s| fix(s)).collect();

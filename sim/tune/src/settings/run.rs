@@ -1,5 +1,6 @@
 //! Drives the search of each row, and reports its progress.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,12 +9,14 @@ use std::time::{Duration, Instant};
 use host::human::count_with_noun;
 use host::unit::Size;
 use kernel::error::Error;
+use kernel::hash::short_hash;
 use kernel::internal::{
     Cell, CellInputs, CellRunner, CellRunnerConfig, RunnerError, StudyRunRow, programs_hash,
 };
 use kernel::outcome::exit;
 use kernel::parallel::ShouldStopFn;
 use kernel::program_hosts;
+use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::progress::ProgressLine;
 
@@ -63,15 +66,11 @@ pub fn tune_scenario(
     let parent_dir =
         options.results_parent_dir.clone().unwrap_or_else(|| session.state_dir("tune"));
     let problem = Problem::new(session, request, &parent_dir)?;
+    let row_scenarios = problem.load_rows(session)?;
     let has_programs = !program_hosts(&problem.scenario).is_empty();
     let default_timeout = if has_programs { PROGRAM_SEED_TIMEOUT } else { SEED_TIMEOUT };
     let config = CellRunnerConfig {
-        // The runs of a program that has since been rebuilt say nothing about it.
-        results_dir: problem
-            .files
-            .dir
-            .join("runs")
-            .join(programs_hash(&problem.scenario).unwrap_or_default()),
+        results_dir: problem.files.dir.join(runs_dir_name(&row_scenarios)),
         discard_stored_results: options.discard_stored_results,
         jobs: options.jobs,
         worker_memory_limit: options.worker_memory_limit,
@@ -80,7 +79,7 @@ pub fn tune_scenario(
     let mut table = SettingsTable {
         scenario: problem.files.name.clone(),
         title: problem.scenario.head.title.0.clone(),
-        setup: describe_setup(&problem),
+        setup: describe_setup(&problem, &row_scenarios),
         varied: problem.variation.as_ref().map(|it| it.name.clone()),
         settings: problem.settings.iter().map(|it| it.name.clone()).collect(),
         conditions: Vec::new(),
@@ -98,6 +97,15 @@ pub fn tune_scenario(
         Err(RunnerError::Failed(error)) => return Err(error),
     }
     Ok(table)
+}
+
+/// The runs of a program that has since been rebuilt say nothing about it, so each build has its own.
+fn runs_dir_name(rows: &[Arc<Scenario>]) -> String {
+    let hashes: BTreeSet<String> = rows.iter().filter_map(|it| programs_hash(it)).collect();
+    if hashes.is_empty() {
+        return "runs".into();
+    }
+    format!("runs-{}", &short_hash(String::from_iter(hashes).as_bytes())[..8])
 }
 
 fn fill_rows(
@@ -177,13 +185,20 @@ fn run_pilot(
     Ok(pilot)
 }
 
-fn describe_setup(problem: &Problem) -> String {
-    let scenario = &problem.scenario;
+/// Describes what all rows have in common.
+fn describe_setup(problem: &Problem, rows: &[Arc<Scenario>]) -> String {
+    let scenario = &rows[0];
+    let if_common = |describe: fn(&Scenario) -> String| {
+        Some(describe(scenario)).filter(|text| rows.iter().all(|row| describe(row) == *text))
+    };
+    let hosts = if_common(|it| count_with_noun(it.cluster.hosts, "hosts"));
+    let hardware = if_common(|it| {
+        format!("{}: {}", it.head.profile.0, describe_latencies(&it.profile.hardware))
+    });
     let mut text = format!(
-        "{} on {}: {}.",
-        count_with_noun(scenario.cluster.hosts, "hosts"),
-        scenario.head.profile.0,
-        describe_latencies(&scenario.profile.hardware)
+        "{} on {}.",
+        hosts.as_deref().unwrap_or("Hosts"),
+        hardware.as_deref().unwrap_or("the hardware of each row")
     );
     if scenario.head.scale > 1 {
         text += &format!(" This is a model at 1/{} of the full scale.", scenario.head.scale);

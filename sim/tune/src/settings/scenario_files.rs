@@ -85,6 +85,12 @@ impl ScenarioFiles {
         })
     }
 
+    /// The name under which `--set` finds `name`. A new variable may have that of a key, such as `port`.
+    pub fn qualify(&self, name: &str) -> String {
+        let is_added = self.added_variables.iter().any(|added| added == name);
+        if is_added { format!("vars.{name}") } else { name.into() }
+    }
+
     /// The number of faults that every seed has.
     pub fn certain_fault_count(&self) -> usize {
         self.is_certain.iter().filter(|is_certain| **is_certain).count()
