@@ -251,7 +251,9 @@ const ARGS_TESTED_ELSEWHERE: [&str; 6] =
 fn needs_setup(words: &[String]) -> bool {
     let is_file = |w: &String| w.starts_with("./") || w.ends_with(".toml") && w != "mine.toml";
     ["probe", "compare", "completions", "man"].contains(&&*words[0])
-        || words.get(1).is_some_and(|suite| ["etcd", "postgresql"].contains(&&**suite))
+        || words
+            .get(1)
+            .is_some_and(|suite| ["etcd", "postgresql", "redis_sentinel"].contains(&&**suite))
         || words.iter().any(|w| is_file(w) || w.starts_with("--search="))
 }
 

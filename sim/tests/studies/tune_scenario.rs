@@ -251,7 +251,7 @@ fn computation_of_a_command_sets_its_limit_and_is_replayed() {
 }
 
 #[test]
-#[ignore = "slow tier: needs redis-sentinel"]
+#[ignore = "slow tier: needs redis"]
 fn sentinel_waits_longer_than_its_master_is_paused() {
     // The suite's files come from the binary, as in a package.
     let dir = std::env::temp_dir().join(format!("wavetank-sentinel-{}", std::process::id()));

@@ -1,6 +1,7 @@
 //! The conclusions drawn from a study's table, and helpers that the output formats share.
 
 use host::text::shell_quote;
+use kernel::changes::RunOverrides;
 use kernel::study::advice::{Advice, StudyCell, StudyTable};
 use kernel::study::column::choose_display_unit;
 use kernel::study::{FailedRunGroup, Study, StudyResult};
@@ -40,8 +41,9 @@ impl<'a> StudyReport<'a> {
         let program = self.result.cli_name;
         let seed = failed.first_seed;
         let scenario = shell_quote(&self.study.scenario);
-        let sets = format_set_options(&self.result.loaded_study.cell_overrides(failed.first_cell));
-        format!("{program} run {scenario} --seed {seed} {sets}").trim_end().to_string()
+        let sets = self.result.loaded_study.cell_overrides(failed.first_cell);
+        let sets = RunOverrides::from_settings(sets).with_costs(failed.first_costs_file.as_deref());
+        format!("{program} run {scenario} --seed {seed}{}", sets.to_shell_arguments())
     }
 
     /// Returns `before` followed by the user's `--set` options, or an empty string if there were

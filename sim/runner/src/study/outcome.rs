@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::advice::{Advice, AdviceContext, StudyCell, StudyTable};
@@ -57,6 +58,9 @@ pub struct FailedRunGroup {
     pub first_cell: usize,
     /// The seed of the first such run.
     pub first_seed: u64,
+    /// The file with its measured costs, if it has charged computation.
+    #[doc(hidden)]
+    pub first_costs_file: Option<PathBuf>,
 }
 
 impl StudyResult {
@@ -87,6 +91,7 @@ impl StudyResult {
                             run_count: 1,
                             first_cell,
                             first_seed,
+                            first_costs_file: row.and_then(|row| row.costs_file.clone()),
                         }),
                     }
                 }
