@@ -31,8 +31,11 @@ const REPAIR_STEPS: [isize; 6] = [2, 5, 10, -2, -5, -10];
 /// The last resort for a bound whose metric shows no progress, such as a count of elections. A run
 /// with extreme values can be very slow, so a check that keeps failing does not get it.
 const FAR_REPAIR_STEP: isize = 20;
-/// The moves after which a repair gives up, in case two requirements push a setting back and forth.
+/// The moves after which a repair gives up.
 const REPAIR_MOVES_MAX: usize = 64;
+/// A repair also gives up when a requirement has come back this often after another one. Two
+/// requirements can otherwise push two settings further and further.
+const RELAPSES_MAX: usize = 3;
 /// The rounds of step 2 in which a setting may move towards rung 0. The later ones only add margin,
 /// so that settings which depend on each other cannot oscillate.
 const TIGHTENING_ROUNDS_MAX: usize = 8;
@@ -298,10 +301,17 @@ impl<T: Trials> Search<'_, T> {
     ) -> Result<OrMisses<Point>, T::Error> {
         let mut visited = BTreeSet::new();
         let mut misses = BTreeMap::new();
+        // The requirements in the order in which they were in the way, without immediate repeats.
+        let mut obstacles: Vec<Requirement> = Vec::new();
         while visited.len() < REPAIR_MOVES_MAX {
             let Some(rejection) = self.screen(&point)? else { return Ok(Ok(point)) };
             assert!(visited.insert(point), "a repair never returns to a point");
             let requirement = rejection.main_breach().requirement.clone();
+            obstacles.push(requirement.clone());
+            obstacles.dedup();
+            if obstacles.iter().filter(|it| **it == requirement).count() > 1 + RELAPSES_MAX {
+                break;
+            }
             match self.cure(&rejection, frozen, &visited)? {
                 Cure::Found(cured) => {
                     misses.insert(requirement, rejection);
@@ -328,8 +338,9 @@ impl<T: Trials> Search<'_, T> {
     ) -> Result<Cure, T::Error> {
         let Rejection { point, .. } = rejection;
         let requirement = &rejection.main_breach().requirement;
+        let usual = self.cured_by.get(requirement).copied();
         let mut settings: Vec<usize> = (0..point.len()).filter(|it| Some(*it) != frozen).collect();
-        settings.sort_by_key(|setting| self.cured_by.get(requirement) != Some(setting));
+        settings.sort_by_key(|setting| usual != Some(*setting));
         let mut closest = rejection.clone();
         let mut leads_back = false;
         let far_step = matches!(requirement, Requirement::Bound(_)).then_some(FAR_REPAIR_STEP);
@@ -340,14 +351,17 @@ impl<T: Trials> Search<'_, T> {
                     .saturating_add_signed(step)
                     .clamp(allowed.start, allowed.end - 1);
                 let mut uncured = point[setting];
-                if cured == uncured
-                    || !self.cures(&with_rung(point, setting, cured), &mut closest)?
-                {
+                // A log stays small if an absurd timeout makes the writes fail. So once a setting
+                // is known to help, the others must do so without breaking anything else.
+                let only_breaks = usual.is_some_and(|usual| usual != setting).then_some(rejection);
+                let mut cures =
+                    |rung| self.cures(&with_rung(point, setting, rung), only_breaks, &mut closest);
+                if cured == uncured || !cures(cured)? {
                     continue;
                 }
                 while cured.abs_diff(uncured) > 1 {
                     let middle = cured.midpoint(uncured);
-                    if self.cures(&with_rung(point, setting, middle), &mut closest)? {
+                    if cures(middle)? {
                         cured = middle;
                     } else {
                         uncured = middle;
@@ -374,12 +388,24 @@ impl<T: Trials> Search<'_, T> {
     }
 
     /// Whether the run of `closest` meets its main requirement at `point`. Updates `closest` if it
-    /// does not, but misses it by less.
-    fn cures(&mut self, point: &Point, closest: &mut Rejection) -> Result<bool, T::Error> {
+    /// does not, but misses it by less. With `only_breaks`, the run does not count if it breaks a
+    /// requirement which that rejection has met.
+    fn cures(
+        &mut self,
+        point: &Point,
+        only_breaks: Option<&Rejection>,
+        closest: &mut Rejection,
+    ) -> Result<bool, T::Error> {
         let Some(rejection) = self.trials.first_rejection(point, &[closest.run])? else {
             return Ok(true);
         };
         self.rejected.entry(point.clone()).or_insert_with(|| rejection.clone());
+        let is_new = |breach: &Breach| {
+            only_breaks.is_some_and(|before| before.breach_of(&breach.requirement).is_none())
+        };
+        if rejection.breaches.iter().any(is_new) {
+            return Ok(false);
+        }
         let Some(breach) = rejection.breach_of(&closest.main_breach().requirement) else {
             // Values that cannot even be run meet nothing.
             return Ok(rejection.breach_of(&Requirement::Valid).is_none());

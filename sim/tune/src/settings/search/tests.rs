@@ -208,3 +208,25 @@ fn limit_is_chosen_only_if_it_has_the_margin() {
     let chosen = |edge: i64| confirmed(solve(&plan, &[30], |at, _| vec![edge - at[0]]).0).0[0];
     assert_eq!([0, 1, 2].map(chosen), [2, 3, 4]);
 }
+
+/// Setting 0 meets the first requirement only by breaking the second, which setting 1 then undoes.
+#[test]
+fn requirements_that_chase_each_other_are_a_conflict() {
+    let (finding, log) = solve(&plan(2), &[10, 10], |at, _| vec![1 + at[1] - at[0], at[0] - at[1]]);
+    assert!(matches!(&finding, Finding::Infeasible(misses) if misses.len() == 2), "{finding:?}");
+    let farthest = log.iter().flat_map(|(at, _)| at.clone()).max().unwrap();
+    assert!(farthest <= 35, "{farthest}");
+}
+
+/// Setting 1 shrinks a log, but not enough in seed 1. Setting 0 empties it by failing the writes.
+#[test]
+fn requirement_is_not_cured_by_breaking_another_once_its_setting_is_known() {
+    let (finding, _) = solve(&plan(2), &[10, 10], |at, run| {
+        let writes_fail = at[0] >= 20;
+        let log_size = (12 - at[1]).max(i64::from(run.seed == 1));
+        vec![if writes_fail { 0 } else { log_size }, i64::from(writes_fail)]
+    });
+    let Finding::Infeasible(misses) = finding else { panic!("{finding:?}") };
+    let missed: Vec<_> = misses.iter().map(|it| (it.point[0], it.run.seed)).collect();
+    assert!(matches!(missed[..], [(..20, 1)]), "{missed:?}");
+}
