@@ -10,6 +10,7 @@
 //! Not supported: settings that are not quantities, and objectives other than the settings
 //! themselves. A study compares those.
 
+mod bound;
 mod conditions;
 mod export;
 mod layout;
@@ -26,8 +27,8 @@ mod setting;
 mod syntax;
 mod trials;
 
+pub use bound::Bound;
 pub use outcome::SettingsTable;
 pub use request::TuningRequest;
-pub use requirements::Bound;
 pub use run::{SearchOptions, tune_scenario};
 pub use syntax::{Choice, Derivation, Variation};

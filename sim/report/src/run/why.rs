@@ -115,7 +115,9 @@ pub fn render_why_section(why: Why<'_>, fix: Option<&OutcomeWithEvidence>) -> St
 /// Names what most delayed a heartbeat before the run's elections that no crash caused.
 pub fn describe_election_cause(breakdown: &TimeBreakdown, labels: &HostLabels) -> Option<String> {
     let elections = || breakdown.lapses.iter().filter(|lapse| lapse.candidate.is_some());
-    let Some(mut share) = elections().find_map(|lapse| lapse.delay.shares.first()).cloned() else {
+    // The timer is the heartbeat interval, which is part of every silence.
+    let mut shares = elections().flat_map(|lapse| &lapse.delay.shares);
+    let Some(mut share) = shares.find(|share| share.wait != Wait::Timer).cloned() else {
         let has_stepped_down = elections().any(|lapse| lapse.kind == LapseKind::SteppedDown);
         return has_stepped_down.then(|| "the leader stepped down".into());
     };

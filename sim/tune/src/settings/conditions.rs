@@ -12,9 +12,9 @@ use kernel::error::Error;
 use kernel::internal::{StudyRunRow, Table, Value};
 use kernel::session::{Session, require_known_name};
 
+use super::bound::Bound;
 use super::problem::Problem;
 use super::quantity::round_down;
-use super::requirements::Bound;
 use super::scenario_files::OwnFaults;
 use crate::timeouts::TolerableFault;
 

@@ -9,9 +9,9 @@ use kernel::study::statistics::SummaryStatistics;
 use report::run::labels::HostLabels;
 use report::run::why::describe_election_cause;
 
+use super::bound::Bound;
 use super::conditions::ConditionKind;
 use super::quantity::Quantity;
-use super::requirements::Bound;
 use super::search::{Edge, Finding, Point, Rejection, Requirement, Run};
 use super::trials::{RowTrials, replay_command, replay_overrides};
 

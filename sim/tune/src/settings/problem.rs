@@ -11,10 +11,10 @@ use kernel::library::full_set_key;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 
+use super::bound::Bound;
 use super::names::{DerivedSetting, Names, Roles, effective_value};
 use super::quantity::Quantity;
 use super::request::{TuningDefaults, TuningRequest};
-use super::requirements::Bound;
 use super::scenario_files::{OwnFaults, ScenarioFiles, is_undefined};
 use super::search::Point;
 use super::setting::Setting;

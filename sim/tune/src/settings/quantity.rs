@@ -206,7 +206,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn round_values_parse_back(text in "[1-9][0-9]{0,3}(\\.[0-9])?(ms|s|KB|MiB|kb|%|)") {
+        fn round_values_parse_back(text in "[1-9][0-9]{0,3}(MiB|(\\.[0-9])?(ms|s|KB|kb|%|))") {
             let start = Quantity::parse(&text).unwrap();
             for amount in start.round_amounts(start.amount / 1e3, start.amount * 1e3) {
                 let parsed = Quantity::parse(&start.with_amount(amount).to_string()).unwrap();

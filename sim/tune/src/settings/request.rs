@@ -6,7 +6,7 @@ use kernel::error::Error;
 use kernel::internal::TUNE_TABLE;
 use kernel::library::LoadError;
 
-use super::requirements::Bound;
+use super::bound::Bound;
 use super::syntax::{Choice, Derivation, Variation};
 use crate::machine::MachineProfileSpec;
 use crate::timeouts::TolerableFault;
