@@ -7,6 +7,8 @@
 
 #[cfg(feature = "full")]
 mod chart;
+#[cfg(feature = "full")]
+mod line_chart;
 mod markup;
 mod page;
 
@@ -14,6 +16,8 @@ mod page;
 pub(crate) use chart::with_chart_assets;
 #[cfg(feature = "full")]
 pub use chart::{render_heat_map, render_scatter_plot};
+#[cfg(feature = "full")]
+pub use line_chart::{LineChart, LinePanel};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};
 pub use page::VerdictSeverity;

@@ -2,8 +2,7 @@
 
 use host::human::format_percent;
 use kernel::study::column::choose_display_unit;
-use report::chart::lines::{LineChart, LinePanel};
-use report::html::VerdictSeverity;
+use report::html::{LineChart, LinePanel, VerdictSeverity};
 use report::layout::{ReportDocument, SectionPart};
 
 use super::outcome::{ChosenSetting, Confirmed, Row, RowResult, SettingsTable};

@@ -1,9 +1,9 @@
 //! Line charts as one SVG image: panels that share their categories on the x axis, each with its
 //! own y axis. The same markup is a file of its own and a part of an HTML report.
 
-use super::axis::Axis;
-use super::scatter::{axis_label, tick_label};
-use crate::html::{Html, escaped_text};
+use super::markup::{Html, escaped_text};
+use crate::chart::axis::Axis;
+use crate::chart::scatter::{axis_label, tick_label};
 
 const PANELS_PER_ROW: usize = 2;
 const PANEL_WIDTH_PX: f64 = 440.0;
