@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use host::unit::Size;
 use seed::internal::try_run;
-use seed::outcome::Outcome;
+use seed::outcome::OutcomeWithEvidence;
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
@@ -91,9 +91,9 @@ pub fn serve_study_requests(
         let (_, hash, scenario) = loaded.as_ref().expect("the cell has been loaded");
         for seed in seeds {
             match run_seed(session, scenario, seed) {
-                Ok((outcome, costs_file)) => send_response(&StudyRunRow {
+                Ok((run, costs_file)) => send_response(&StudyRunRow {
                     costs_file,
-                    ..StudyRunRow::of(hash, &outcome, &cell.metrics)
+                    ..StudyRunRow::of(hash, &run, &cell.metrics)
                 }),
                 Err(error) => send_response(&SeedNotRunResponse::new(seed, error)),
             }
@@ -107,14 +107,14 @@ fn run_seed(
     session: &Session,
     scenario: &Arc<Scenario>,
     seed: u64,
-) -> Result<(Outcome, Option<PathBuf>), Error> {
+) -> Result<(OutcomeWithEvidence, Option<PathBuf>), Error> {
     let run = try_run(scenario, session.registry, &Options::seed(seed), Default::default(), None);
-    let outcome = run.map_err(|error| Error::of_run("", &error))?.outcome;
-    if !outcome.failed() {
-        return Ok((outcome, None));
+    let run = run.map_err(|error| Error::of_run("", &error))?;
+    if !run.outcome.failed() {
+        return Ok((run, None));
     }
-    let costs_file = save_costs_of_run(session, scenario, seed, &outcome.digest)?;
-    Ok((outcome, costs_file))
+    let costs_file = save_costs_of_run(session, scenario, seed, &run.outcome.digest)?;
+    Ok((run, costs_file))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The table that a search produces, and how a row is made from what the search has found.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use kernel::internal::{RunnerError, StudyRunRow, run_seed_with_breakdown};
@@ -274,6 +275,7 @@ fn review_confirmation(
     warnings: &mut Vec<Warning>,
 ) -> Result<Option<SummaryStatistics>, RunnerError> {
     let mut outage_ms = None;
+    let mut extrapolated_constants = BTreeSet::new();
     let mut warn = |text| warnings.push(Warning { text, command: None });
     for (index, condition) in trials.conditions.iter().enumerate() {
         let mut rows: Vec<StudyRunRow> = Vec::new();
@@ -281,6 +283,11 @@ fn review_confirmation(
             rows.push(
                 trials.result(point, Run { condition: index, seed })?.expect("the point has held"),
             );
+        }
+        for extrapolation in rows.iter().flat_map(|row| &row.extrapolations) {
+            if extrapolated_constants.insert(extrapolation.constant.clone()) {
+                warn(format!("{extrapolation}."));
+            }
         }
         let replaced = rows.iter().filter(|row| !seeds.contains(&row.seed)).count();
         if replaced > rows.len() / INCONCLUSIVE_ONE_IN {
