@@ -20,9 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use super::cell::CellInputs;
 use super::row::StudyRunRow;
-use crate::costs::save_costs_of_run;
 use crate::error::Error;
-use crate::session::Session;
+use crate::session::{Session, save_costs_of_run};
 use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
     WorkerHandshake, bad_arguments_error, send_response, spawn_request_reader,
