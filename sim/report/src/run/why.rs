@@ -117,7 +117,10 @@ pub fn describe_election_cause(breakdown: &TimeBreakdown, labels: &HostLabels) -
     let elections = || breakdown.lapses.iter().filter(|lapse| lapse.candidate.is_some());
     // The timer is the heartbeat interval, which is part of every silence.
     let mut shares = elections().flat_map(|lapse| &lapse.delay.shares);
-    let Some(mut share) = shares.find(|share| share.wait != Wait::Timer).cloned() else {
+    // Every path has a little network latency, which explains nothing.
+    const FRACTION_MIN: f64 = 0.1;
+    let is_cause = |share: &&Share| share.wait != Wait::Timer && share.fraction >= FRACTION_MIN;
+    let Some(mut share) = shares.find(is_cause).cloned() else {
         let has_stepped_down = elections().any(|lapse| lapse.kind == LapseKind::SteppedDown);
         return has_stepped_down.then(|| "the leader stepped down".into());
     };

@@ -115,7 +115,11 @@ impl MachineProfileSpec {
     ) -> Result<Vec<(String, String)>, Error> {
         let mut overrides: Vec<_> =
             self.profile.iter().map(|p| ("profile".to_string(), p.clone())).collect();
-        let original = session.load_scenario(scenario, sets)?;
+        // `--set profile=NAME` replaces the profile too. The other constants may need the new one.
+        let is_profile = |key: &str| key == "profile" || key.starts_with("profile.");
+        let replaces_profile = sets.iter().any(|(key, _)| key == "profile");
+        let own = sets.iter().filter(|(key, _)| !(replaces_profile && is_profile(key)));
+        let original = session.load_scenario(scenario, &own.cloned().collect::<Vec<_>>())?;
         let moved = session.load_scenario(scenario, &[sets, &overrides].concat())?;
         let covered = work_kinds_with_cpu_cost(&moved);
         let kept = original.profile.constants.iter();

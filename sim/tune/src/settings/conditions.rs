@@ -53,6 +53,8 @@ pub struct Condition {
     pub bounds: Vec<Bound>,
     /// A shorter load may have ended the disruption early.
     pub load_min_ns: u64,
+    /// Whether a run counts only if its fault has delayed something.
+    pub needs_effect: bool,
 }
 
 impl Condition {
@@ -96,7 +98,10 @@ pub fn write_conditions(
     let write = |kind, stem: &str, variant: Table, bounds: Vec<Bound>, load_min| {
         let texts = bounds.iter().map(Bound::to_string);
         let file = problem.files.write(stem, &variant.set("check.bounds", Value::list(texts)))?;
-        Ok::<_, Error>(Condition { kind, file, bounds, load_min_ns: nanos(load_min) })
+        // A default disruption is short, and may well fall between two fsyncs of a light load.
+        let needs_effect =
+            matches!(kind, ConditionKind::Disruption(_)) && !problem.has_default_disruptions;
+        Ok::<_, Error>(Condition { kind, file, bounds, load_min_ns: nanos(load_min), needs_effect })
     };
     let with_fault =
         |fault: Table| problem.files.variant(OwnFaults::None).append("extra_fault", [fault]);

@@ -77,8 +77,13 @@ impl SettingsTable {
     }
 
     fn describe_requirements(&self) -> String {
-        let Some((_, bounds)) = self.conditions.first() else { return String::new() };
-        let bounds: String = bounds.iter().map(|bound| format!("{bound}, ")).collect();
+        let Some((_, first)) = self.conditions.first() else { return String::new() };
+        let mut bounds: String = first.iter().map(|bound| format!("{bound}, ")).collect();
+        // All disruptions have the same bounds.
+        let mut all = self.conditions.iter().flat_map(|(_, bounds)| bounds);
+        if let Some(other) = all.find(|bound| !first.contains(bound)) {
+            bounds += &format!("{other} under a disruption, ");
+        }
         let conditions: Vec<String> =
             self.conditions.iter().map(|(kind, _)| kind.to_string()).collect();
         format!("Required: {bounds}the scenario's checks. Tested {}.", conditions.join(", "))

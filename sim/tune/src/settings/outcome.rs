@@ -297,11 +297,13 @@ fn review_confirmation(
                 condition.kind
             ));
         }
+        let unmet = rows.iter().filter(|row| !row.unmet_faults.is_empty()).count();
         match &condition.kind {
-            ConditionKind::Disruption(disruption)
-                if rows.iter().all(|row| !row.unmet_faults.is_empty()) =>
-            {
-                warn(format!("{disruption} delayed nothing in any run, so it has tested nothing."));
+            ConditionKind::Disruption(disruption) if unmet > rows.len() / INCONCLUSIVE_ONE_IN => {
+                warn(format!(
+                    "{disruption} delayed nothing in {unmet} of {} runs, which have not tested it.",
+                    rows.len()
+                ));
             }
             ConditionKind::LeaderCrash => {
                 // `needless_elections` is cut off with the outage, so a run that held has all of it.

@@ -39,6 +39,8 @@ pub struct Problem {
     /// The bounds of the scenario, of its `[tune]` table and of the flags.
     pub bounds: Vec<Bound>,
     pub disruptions: Vec<TolerableFault>,
+    /// Whether they come from the profile, because neither a flag nor the scenario names any.
+    pub has_default_disruptions: bool,
     pub faults_at: Option<DurationRange>,
     pub margin: f64,
 }
@@ -89,6 +91,13 @@ impl Problem {
         let derived = derivations.into_iter().map(derive).collect::<Result<Vec<_>, _>>()?;
         let variation = variation.map(|it| Variation { name: names.for_set_flag(&it.name), ..it });
 
+        if variation.as_ref().is_some_and(|it| it.name == "profile") {
+            return Err(Error::usage(
+                "--vary `profile`: the CPU costs and the default disruptions depend on the profile, \
+                 so run `tune` once for each --profile",
+            ));
+        }
+
         // The cells set the chosen keys, and the variants have all bounds.
         fixed.retain(|(name, _)| {
             full_set_key(&scenario, name)
@@ -97,8 +106,10 @@ impl Problem {
         let bounds = merge_bounds(&scenario, defaults.bounds.iter().chain(&request.bounds))?;
         let disruptions = Some(request.disruptions.clone())
             .filter(|given| !given.is_empty())
-            .or(defaults.disruptions)
-            .unwrap_or_else(|| TolerableFault::defaults(&scenario.profile.hardware));
+            .or(defaults.disruptions);
+        let has_default_disruptions = disruptions.is_none();
+        let disruptions =
+            disruptions.unwrap_or_else(|| TolerableFault::defaults(&scenario.profile.hardware));
         Ok(Problem {
             files,
             scenario,
@@ -109,6 +120,7 @@ impl Problem {
             variation,
             bounds,
             disruptions,
+            has_default_disruptions,
             faults_at: defaults.faults_at,
             margin,
         })

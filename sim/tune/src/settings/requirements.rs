@@ -68,6 +68,10 @@ pub fn judge(condition: &Condition, row: &StudyRunRow) -> Judgement {
     let reason = reason
         .or_else(|| unfired.map(|kind| format!("the fault `{kind}` did not fire during the load")))
         .or_else(|| {
+            let kind = row.unmet_faults.first().filter(|_| condition.needs_effect)?;
+            Some(format!("the fault `{kind}` met nothing that it could affect; add load"))
+        })
+        .or_else(|| {
             (row.load_ns < condition.load_min_ns).then(|| {
                 let load = format_ns(row.load_ns);
                 format!("the load ended after {load}, before the disruption was over; lengthen it")
@@ -91,6 +95,7 @@ mod tests {
             file: String::new(),
             bounds: vec![Bound::parse("write_max <= 1s").unwrap()],
             load_min_ns: 2_000_000_000,
+            needs_effect: true,
         };
         judge(&condition, &StudyRunRow::parse(&line).unwrap())
     }
@@ -105,6 +110,7 @@ mod tests {
             (format!(r#"{PASS},"cut_off_columns":[0]"#), Some(900), "cut `write_max` off"),
             (format!(r#"{PASS},"unfired_faults":["pause"]"#), Some(900), "`pause` did not fire"),
             (format!(r#"{PASS},"late_faults":["crash"]"#), Some(900), "`crash` did not fire"),
+            (format!(r#"{PASS},"unmet_faults":["pause"]"#), Some(900), "`pause` met nothing"),
             (PASS.replace("3000000000", "1000000000"), Some(900), "before the disruption was over"),
             (PASS.replace("pass", "vacuous") + r#","undecided":"no acks""#, Some(900), "no acks"),
             (PASS.replace("pass", "unknown"), Some(900), "`unknown`"),
