@@ -23,7 +23,7 @@ pub use crate::panics::{
 };
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
-pub use crate::profile::fitted_range::Extrapolation;
+pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{

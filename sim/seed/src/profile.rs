@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use host::Work;
+use host::internal::is_set_by_flag;
 use host::settings::{Setting, Settings};
 use host::unit::{DurationRange, Quantiles, Rate, Ratio, Size, nanos};
 
@@ -299,11 +300,13 @@ impl Profile {
 fn read_fitted_range(reader: &mut SettingsReader<'_>, constant: &Constant) -> Option<FittedRange> {
     let path = format!("profile.{}", constant.name);
     let text = reader.read_scalar(&path, "fitted_range")?;
+    let key = format!("{path}.fitted_range");
+    let is_range_set = reader.doc.get(&key).is_some_and(|it| is_set_by_flag(&it.place));
     match FittedRange::parse(constant, &text) {
-        // The range describes the file's value, not one that replaces it.
-        Ok(range) => (!host::internal::is_set_by_flag(&constant.place)).then_some(range),
+        // A file's range describes the file's value, not one that replaces it.
+        Ok(range) => (is_range_set || !is_set_by_flag(&constant.place)).then_some(range),
         Err(error) => {
-            reader.add_problem(&format!("{path}.fitted_range"), error.to_string());
+            reader.add_problem(&key, error.to_string());
             None
         }
     }

@@ -54,6 +54,15 @@ fn runs_sweeps_and_studies_print_the_warning() {
     }
 }
 
+/// `tune --profile` carries a scenario's costs over to the user's hardware in this way.
+#[test]
+fn a_cost_that_is_set_together_with_its_range_warns() {
+    let cost = "profile.cost.snapshot_serialize.per_mb";
+    let sets = format!("profile=ssd_lan {cost}=1363us {cost}.fitted_range=523MB");
+    let run = run_scenario(&format!("{SMALL_SNAPSHOTS} {sets} --seed 1"));
+    assert!(run["notes"].to_string().contains(WARNING), "{}", run["notes"]);
+}
+
 #[test]
 fn a_range_is_optional_and_validated() {
     let dir = TestDir::new("fitted_range_syntax");

@@ -87,11 +87,15 @@ impl Library {
     }
 
     /// Resolves a `--set` key `profile.cost.KIND.base` or `profile.cost.KIND.per_mb` that the
-    /// scenario's profile lacks. To catch typos, some other profile must have it.
+    /// scenario's profile lacks, or its `fitted_range`. To catch typos, some other profile must have
+    /// the cost.
     pub(super) fn resolve_cost_key(&self, key: &str) -> Option<String> {
-        let full = format!("profile.cost.{}.value", key.strip_prefix("profile.cost.")?);
-        let has_key = |name: &String| self.profile(name).is_ok_and(|doc| doc.get(&full).is_some());
-        self.profile_names().iter().any(has_key).then_some(full)
+        let of_range = key.strip_suffix(".fitted_range");
+        let cost = of_range.unwrap_or(key).strip_prefix("profile.cost.")?;
+        let value = format!("profile.cost.{cost}.value");
+        let has_key = |name: &String| self.profile(name).is_ok_and(|doc| doc.get(&value).is_some());
+        let is_known = self.profile_names().iter().any(has_key);
+        is_known.then(|| if of_range.is_some() { key.into() } else { value })
     }
 
     /// Adds the measured costs that the profile imports, as defaults for its own constants.

@@ -10,7 +10,7 @@ use host::human::{format_bytes, format_thousands};
 use host::unit::parse_size;
 use serde::{Deserialize, Serialize};
 
-use super::Constant;
+use super::{Constant, Profile};
 
 /// A size is far outside a range if it is beyond either end by more than this factor.
 const FAR_FACTOR: u64 = 10;
@@ -91,6 +91,7 @@ impl fmt::Display for FittedRangeError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FittedRange {
     constant: String,
+    as_written: String,
     size: FittedSize,
     low: u64,
     high: u64,
@@ -114,7 +115,8 @@ impl FittedRange {
         if low > high {
             return Err(FittedRangeError::Reversed(text.into()));
         }
-        Ok(FittedRange { constant: constant.name.clone(), size, low, high, is_bytes })
+        let constant = constant.name.clone();
+        Ok(FittedRange { constant, as_written: text.into(), size, low, high, is_bytes })
     }
 
     /// Returns how a run used the constant, if that was far outside this range. `scale` is the
@@ -144,6 +146,12 @@ impl FittedRange {
             is_bytes: self.is_bytes,
         })
     }
+}
+
+/// The `fitted_range` of a profile's constant, as it was written.
+pub fn fitted_range_of<'a>(profile: &'a Profile, constant: &str) -> Option<&'a str> {
+    let range = profile.fitted_ranges.iter().find(|range| range.constant == constant)?;
+    Some(&range.as_written)
 }
 
 /// A run's use of a fitted constant far outside the range of its fit.

@@ -2,7 +2,7 @@
 //! its origin. It starts as a copy of another profile, so it is always complete. Measured or given
 //! values then replace individual constants.
 //!
-//! Not preserved: the comments of the copied file, and the `fitted_on` list of a replaced constant.
+//! Not preserved: the comments of the copied file, and what a replaced constant was fitted on.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use host::settings::Settings;
 use host::unit::{show_duration, show_quantiles};
 use kernel::doc::{RawValue, SettingsReader, TomlDoc};
+use kernel::internal::fitted_range_of;
 use kernel::profile::{FsyncBursts, Hardware, Profile};
 
 use kernel::error::{Error, join_problems};
@@ -28,6 +29,7 @@ pub struct ProfileConstant {
     /// The source of the value.
     pub origin: String,
     fitted_on_rows: Vec<String>,
+    fitted_range: Option<String>,
 }
 
 /// The constants of a profile.
@@ -86,6 +88,7 @@ impl ProfileConstants {
                 Some(RawValue::Many(rows)) => rows.clone(),
                 _ => Vec::new(),
             },
+            fitted_range: fitted_range_of(&profile, name).map(String::from),
         };
         let order = Hardware::fields();
         let position =
@@ -127,6 +130,7 @@ impl ProfileConstants {
             description: about.to_string(),
             origin: origin.to_string(),
             fitted_on_rows: Vec::new(),
+            fitted_range: None,
         };
         match self.all.iter_mut().find(|c| c.name == name) {
             Some(old) => *old = new,
@@ -157,7 +161,8 @@ impl ProfileConstants {
     /// Returns the text of the profile file, with `header` as a leading comment.
     pub fn to_toml(&self, header: &str) -> String {
         let mut out: String = header.lines().map(|line| format!("# {line}\n")).collect();
-        for ProfileConstant { name, value, description, origin, fitted_on_rows } in &self.all {
+        for constant in &self.all {
+            let ProfileConstant { name, value, description, origin, fitted_on_rows, .. } = constant;
             let rows: Vec<String> =
                 fitted_on_rows.iter().map(|row| quote_toml_string(row)).collect();
             out += &format!(
@@ -167,6 +172,9 @@ impl ProfileConstants {
                 quote_toml_string(origin),
                 rows.join(", ")
             );
+            if let Some(range) = &constant.fitted_range {
+                out += &format!("fitted_range = {}\n", quote_toml_string(range));
+            }
         }
         out
     }
@@ -191,6 +199,14 @@ mod tests {
         let again = parse_profile(&first.to_toml("A copy.")).unwrap();
         assert_eq!(first.all, again.all);
         assert!(first.to_toml("A copy.").starts_with("# A copy.\n\n[link_latency]\n"));
+    }
+
+    #[test]
+    fn copy_keeps_the_range_of_a_fit() {
+        let cost = "[cost.row.base]\nvalue = '1us'\nabout = 'A.'\norigin = 'B.'\n\
+                    fitted_on = ['a: b']\nfitted_range = '1MB..2MB'\n";
+        let profile = parse_profile(&format!("{SSD_LAN_PROFILE}\n{cost}")).unwrap();
+        assert!(profile.to_toml("").contains("fitted_range = \"1MB..2MB\""));
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_quantiles};
 use kernel::error::Error;
-use kernel::profile::Hardware;
+use kernel::internal::fitted_range_of;
+use kernel::profile::{Constant, Hardware};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use kernel::study::Study;
@@ -124,7 +125,11 @@ impl MachineProfileSpec {
         let covered = work_kinds_with_cpu_cost(&moved);
         let kept = original.profile.constants.iter();
         let kept = kept.filter(|it| it.work_kind().is_some_and(|kind| !covered.contains(kind)));
-        overrides.extend(kept.map(|it| (format!("profile.{}", it.name), it.value.clone())));
+        for Constant { name, value, .. } in kept {
+            overrides.push((format!("profile.{name}"), value.clone()));
+            let range = fitted_range_of(&original.profile, name);
+            overrides.extend(range.map(|it| (format!("profile.{name}.fitted_range"), it.into())));
+        }
         let given = self.latency_overrides(&moved.profile.hardware)?.into_iter();
         overrides.extend(given.map(|(constant, value, _)| (format!("profile.{constant}"), value)));
         Ok(overrides)
