@@ -225,6 +225,12 @@ impl LeadershipTracker {
         Some(group.set_role(observed.host, role, term))
     }
 
+    /// Whether a node needs the votes of a majority to lead.
+    fn leaders_need_majority(&self) -> bool {
+        let mut voters = self.groups.values().filter_map(|group| group.program_voters.as_ref());
+        voters.all(|(_, needs_majority)| *needs_majority)
+    }
+
     /// Whether every group that ever had a leader has one now.
     fn all_led_groups_have_leader(&self, view: &CheckView<'_>) -> bool {
         let mut groups = self.groups.values().filter(|g| g.last_leader.is_some());
@@ -362,7 +368,7 @@ struct ElectionMetrics {
     /// Whether there is no leader and the last one was lost during a failure.
     lost_leader_to_failure: bool,
     /// The nodes that the end of the load booted while there was no leader.
-    boots_by_heal: usize,
+    booted_by_heal: Vec<usize>,
     /// Whether the end of the load shortened or prevented a time without a leader.
     is_cut_off_by_heal: bool,
 }
@@ -383,8 +389,8 @@ impl ElectionMetrics {
         self.is_cut_off_by_heal |= match observed.get() {
             // The election after a crash takes its course, unless it needs the rebooted nodes.
             Some(KernelEvent::Booted { .. }) if is_leaderless => {
-                self.boots_by_heal += 1;
-                2 * self.boots_by_heal >= view.node_count()
+                self.booted_by_heal.push(observed.host);
+                2 * self.booted_by_heal.len() >= view.node_count()
             }
             // A stalled leader still counts, but a longer stall might have deposed it.
             Some(KernelEvent::DiskGoesOn { .. }) => {
@@ -431,7 +437,11 @@ impl Check for ElectionMetrics {
         self.count_transition(&transition, disturbed || self.lost_leader_to_failure);
         let has_leader = self.leadership.all_led_groups_have_leader(view);
         // The heal can restore a leader before any event reports that its fault has ended.
-        self.is_cut_off_by_heal |= is_heal && has_leader && self.leaderless_gaps.is_open();
+        let ends_gap = has_leader && self.leaderless_gaps.is_open();
+        // Without a vote, a crashed leader that is restarted resumes, and preempts the failover.
+        let has_resumed = self.booted_by_heal.contains(&observed.host)
+            && !self.leadership.leaders_need_majority();
+        self.is_cut_off_by_heal |= ends_gap && (is_heal || has_resumed);
         self.record_leader_presence(observed.at, has_leader, disturbed);
         Ok(())
     }

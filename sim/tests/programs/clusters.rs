@@ -394,6 +394,23 @@ fn a_partitioned_leader_counts_only_if_it_needs_no_majority() {
 }
 
 #[test]
+fn an_outage_that_the_healed_leader_ends_is_cut_off() {
+    let body = r#"
+        fault = [{ kind = 'crash', on = 'n1', when = '500ms' }]
+        [cluster]
+        node = 'program'
+        hosts = 3
+        [cluster.config]
+        run = "sh -c 'sleep 0.1; echo {host} starts; sleep 99'"
+        leader_when = 'n1 starts'
+        leader_needs_majority = 'off'
+        [check]
+        eventually = ['leader_within(1s)']"#;
+    let metrics = &run_as_json(&write_cluster("cluster_resumes", body), "")["measures"];
+    assert_eq!(metrics["no_leader_cut_off"], 1.0, "{metrics}");
+}
+
+#[test]
 fn a_partition_leaves_clients_connected_to_both_sides() {
     let directory = write_cluster(
         "cluster_partition",
