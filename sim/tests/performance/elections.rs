@@ -62,3 +62,12 @@ fn stalled_fsync_is_named_for_a_lost_lease() {
     assert_eq!(lapse["has_lost_lease"], true);
     assert_eq!(main_cause(lapse, "disk_fault")["subject"], "wal/*");
 }
+
+/// The election starts late in a long snapshot, and the leader's next message is its vote.
+#[test]
+fn snapshot_is_named_if_the_leader_never_sends_its_heartbeat() {
+    let sets = "payload=2MB election_timeout=1200ms..2400ms request_timeout=8s";
+    let run = run_scenario(&format!("store_timeouts --seed 1 --why --set {sets}"));
+    let share = main_cause(&run["why"]["lapses"][0], "computing");
+    assert_eq!(share["subject"], "snapshot_serialize");
+}

@@ -12,7 +12,7 @@ use host::internal::causes::Cause;
 
 use super::messages::{Message, MessageId};
 use super::tracer::Tracer;
-use super::walk::{Descendants, attribute, held_up_ns};
+use super::walk::{Descendants, attribute, held_up_ns, last_thread_holder};
 use super::{Lapse, LapseKind, Wait};
 use crate::Time;
 
@@ -90,7 +90,7 @@ impl Tracer {
         };
         let found: Vec<_> = self.heartbeats.awaited.extract_if(.., is_late_heartbeat).collect();
         for awaited in found {
-            self.explain(awaited.lapse, message.cause, awaited.silence);
+            self.explain_silence(&awaited, message.cause);
         }
         let leader = self.heartbeats.leader.as_mut().filter(|leader| leader.host == message.from);
         let Some(Leadership { connections, .. }) = leader else { return };
@@ -244,6 +244,28 @@ impl Tracer {
             delay: self.shares_of(0, 1, std::iter::empty()),
         });
         Some(self.heartbeats.lapses.len() - 1)
+    }
+
+    /// Explains a leader's silence by the first message after it, whose cause is `end`.
+    fn explain_silence(&mut self, awaited: &AwaitedHeartbeat, end: Cause) {
+        let (from, to) = awaited.silence;
+        let parts_of = |end, period| attribute(&self.graph, &Descendants::default(), end, period);
+        let mut parts = parts_of(end, (from, to));
+        let is_timer_of_peer = |host: u16, wait: Wait| {
+            let host = usize::from(host);
+            wait == Wait::Timer && host != awaited.leader.host && host < self.graph.node_count
+        };
+        let on_peers = parts.iter().filter(|(part, _)| is_timer_of_peer(part.host, part.step.wait));
+        if 2 * on_peers.map(|(_, spent)| spent.ns).sum::<Time>() > to - from {
+            // The leader answered the candidate first, and so never sent its heartbeat. The path of
+            // that answer leads to the election timer. What held the thread that sent it is the cause.
+            let holder = last_thread_holder(&self.graph, end);
+            let held_since = from.max(to - held_up_ns(&self.graph, holder, to));
+            parts = parts_of(holder, (held_since, to));
+            parts.extend(parts_of(Cause::UNKNOWN, (from, held_since)));
+        }
+        self.heartbeats.lapses[awaited.lapse].delay =
+            self.shares_of(to - from, 1, parts.into_iter());
     }
 
     fn explain(&mut self, lapse: usize, end: Cause, (from, to): (Time, Time)) {

@@ -360,3 +360,19 @@ pub(super) fn held_up_ns(graph: &Graph, end: Cause, at: Time) -> Time {
     }
     at - since
 }
+
+/// The release of the last thread that the chain to `end` had to wait for since its last timer or
+/// message, or [`Cause::UNKNOWN`].
+pub(super) fn last_thread_holder(graph: &Graph, end: Cause) -> Cause {
+    let mut cause = end;
+    while let Some(node) = graph.get(cause) {
+        if matches!(node.kind, NodeKind::ThreadAcquired(_)) {
+            return node.parent;
+        }
+        if node.step().is_some_and(|step| step.wait == Wait::Timer || step.from.is_some()) {
+            break;
+        }
+        cause = node.parent;
+    }
+    Cause::UNKNOWN
+}
