@@ -55,6 +55,13 @@ const TOP_LEVEL_KEY_DOCS: KeyDocs = &[
         "With `like`: faults to add after the inherited ones. Each has the keys of a `[[fault]]`.",
     ),
     (
+        "tune",
+        "table",
+        "The defaults of `tune`, which other commands ignore: `choose`, `derive`, `vary`, `bounds` \
+         and `survive` as its flags, `faults_at` for when disruptions begin, and a table `set` of \
+         keys that apply only while the scenario is tuned.",
+    ),
+    (
         "vars",
         "table",
         "Variables. `{NAME}` stands for one in any value, and in the templates of programs. If it \

@@ -47,12 +47,25 @@ impl SettingsTable {
         document
             .add_section("no recommendation", self.failures().into_iter().flat_map(with_command));
         document.add_section("warnings", self.warnings().into_iter().flat_map(with_command));
-        let limits = self.chosen_settings().filter_map(|(.., chosen)| chosen.failing_run());
-        document.add_section(
-            "replay each limit",
-            limits.map(|miss| SectionPart::Code(miss.command.clone())),
-        );
+        document.add_section("replay each limit", self.replay_parts());
         document
+    }
+
+    /// The commands that replay the limits. So that the table fits a screen, the terminal gets only
+    /// those of the last row.
+    fn replay_parts(&self) -> Vec<SectionPart> {
+        let commands_of = |row: &Row| {
+            let chosen = row.confirmed().into_iter().flat_map(|it| &it.settings);
+            let misses = chosen.filter_map(ChosenSetting::failing_run);
+            misses.map(|miss| SectionPart::Code(miss.command.clone())).collect::<Vec<_>>()
+        };
+        let mut rows: Vec<_> = self.rows.iter().map(commands_of).collect();
+        rows.retain(|commands| !commands.is_empty());
+        let last = rows.pop().unwrap_or_default();
+        let note = "These are the last row's. --report and --format json have those of every row.";
+        let note = (!rows.is_empty()).then(|| SectionPart::Legend(note.into()));
+        let earlier = rows.into_iter().flatten().map(SectionPart::into_html_only);
+        earlier.chain(last).chain(note).collect()
     }
 
     /// The tables and their notes, without the commands, whose paths are local.
@@ -110,10 +123,13 @@ impl SettingsTable {
 
     fn value_cells(&self) -> Cells {
         let confirmed = || self.rows.iter().filter_map(Row::confirmed);
-        let derived = confirmed().next().map_or(&[][..], |it| &it.derived);
+        let derived = |confirmed: &Confirmed| {
+            let shown = confirmed.derived.iter().filter(|it| !self.load_settings.contains(&it.0));
+            shown.cloned().collect::<Vec<_>>()
+        };
         let has_outage = confirmed().any(|it| it.outage_ms.is_some());
         let mut header: Vec<String> = self.varied.iter().chain(&self.settings).cloned().collect();
-        header.extend(derived.iter().map(|(name, _)| name.clone()));
+        header.extend(confirmed().take(1).flat_map(derived).map(|(name, _)| name));
         header.push("margin".into());
         header.extend(has_outage.then(|| "outage after a crash".into()));
         let column_count = header.len();
@@ -122,7 +138,7 @@ impl SettingsTable {
             if let Some(confirmed) = row.confirmed() {
                 let values = confirmed.settings.iter().map(ChosenSetting::recommendation);
                 cells.extend(values.map(|value| value.map_or(ABSENT.into(), ToString::to_string)));
-                cells.extend(confirmed.derived.iter().map(|(_, value)| value.clone()));
+                cells.extend(derived(confirmed).into_iter().map(|(_, value)| value));
                 cells.push(confirmed.margin().map_or(ABSENT.into(), format_percent));
                 cells.extend(format_outage(confirmed));
             }

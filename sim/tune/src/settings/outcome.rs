@@ -28,6 +28,8 @@ pub struct SettingsTable {
     pub(super) setup: String,
     pub(super) varied: Option<String>,
     pub(super) settings: Vec<String>,
+    /// The derived settings that only size the load. The tables for people leave them out.
+    pub(super) load_settings: Vec<String>,
     /// Each condition, with the bounds that hold under it.
     pub(super) conditions: Vec<(ConditionKind, Vec<Bound>)>,
     pub(super) search_seeds: Range<u64>,

@@ -15,7 +15,7 @@ use super::bound::Bound;
 use super::names::{DerivedSetting, Names, Roles, effective_value};
 use super::quantity::Quantity;
 use super::request::{TuningDefaults, TuningRequest};
-use super::scenario_files::{OwnFaults, ScenarioFiles, is_undefined};
+use super::scenario_files::{OwnFaults, ScenarioFiles, is_undefined, scalar};
 use super::search::Point;
 use super::setting::Setting;
 use super::syntax::{Choice, Variation};
@@ -35,6 +35,8 @@ pub struct Problem {
     fixed: Overrides,
     pub settings: Vec<Setting>,
     derived: Vec<DerivedSetting>,
+    /// The derived settings that only size the load, and so are not part of the recommendation.
+    pub load_settings: Vec<String>,
     pub variation: Option<Variation>,
     /// The bounds of the scenario, of its `[tune]` table and of the flags.
     pub bounds: Vec<Bound>,
@@ -89,6 +91,15 @@ impl Problem {
         let derive =
             |derivation| names.resolve_derivation(derivation, &choices, variation.as_ref());
         let derived = derivations.into_iter().map(derive).collect::<Result<Vec<_>, _>>()?;
+        let duration = scalar(&written, "duration").unwrap_or_default();
+        let sizes_load = |name: &String| {
+            let key = full_set_key(&scenario, name).unwrap_or_default();
+            let is_in_duration = |variable| duration.contains(&format!("{{{variable}}}"));
+            key == "duration"
+                || key.starts_with("workload.")
+                || key.strip_prefix("vars.").is_some_and(is_in_duration)
+        };
+        let load_settings = derived.iter().map(|it| it.name.clone()).filter(sizes_load).collect();
         let variation = variation.map(|it| Variation { name: names.for_set_flag(&it.name), ..it });
 
         if variation.as_ref().is_some_and(|it| it.name == "profile") {
@@ -117,6 +128,7 @@ impl Problem {
             fixed,
             settings,
             derived,
+            load_settings,
             variation,
             bounds,
             disruptions,

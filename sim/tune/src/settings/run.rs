@@ -82,6 +82,7 @@ pub fn tune_scenario(
         setup: describe_setup(&problem, &row_scenarios),
         varied: problem.variation.as_ref().map(|it| it.name.clone()),
         settings: problem.settings.iter().map(|it| it.name.clone()).collect(),
+        load_settings: problem.load_settings.clone(),
         conditions: Vec::new(),
         search_seeds: options.seeds.clone(),
         margin: problem.margin,

@@ -131,7 +131,7 @@ fn name_and_location(scenario: &str) -> Result<(String, String), Error> {
     Ok((stem.display().to_string(), absolute.display().to_string()))
 }
 
-fn scalar<'a>(doc: &'a TomlDoc, key: &str) -> Option<&'a str> {
+pub fn scalar<'a>(doc: &'a TomlDoc, key: &str) -> Option<&'a str> {
     match &doc.get(key)?.value {
         RawValue::One(text) => Some(text),
         RawValue::Many(_) => None,
