@@ -215,8 +215,10 @@ fn interrupted_search_resumes_and_the_result_does_not_depend_on_the_workers() {
 }
 
 /// Answers `PUT` and `GET`, and spins for `sys.argv[1]` thousand iterations before each tenth `PUT`.
+/// A second thread keeps waking.
 const COMPUTING_SERVER: &str = r#"
-import http.server, itertools, sys
+import http.server, itertools, sys, threading, time
+threading.Thread(target=lambda: [time.sleep(0.05) for _ in itertools.count()], daemon=True).start()
 values, count = {}, itertools.count(1)
 class Handler(http.server.BaseHTTPRequestHandler):
     def reply(self, status, body):
@@ -241,11 +243,13 @@ http.server.HTTPServer(("", 8080), Handler).serve_forever()
 fn computation_of_a_command_sets_its_limit_and_is_replayed() {
     let dir = scratch_dir("tune-scenario-command");
     fs::write(dir.join("server.py"), COMPUTING_SERVER).unwrap();
-    let line = "tune --seeds=0..1 --speaks=http --port=8080 --bound=write_max<=150ms --set work=1000 \
+    let line = "tune --seeds=0..1 --speaks=http --port=8080 --bound=write_max<=400ms --set work=1000 \
         duration=2s swarm=false final_fault=none service_healthy=false service_recovers=false";
     let more = ["--survive=pause 1ms", "--choose=max work", "--", "python3", "server.py", "{work}"];
     let arguments: Vec<&str> = line.split_whitespace().chain(more).collect();
-    let work = &json_of(&dir, &arguments, 0)["rows"][0]["settings"]["work"];
+    let table = json_of(&dir, &arguments, 0);
+    assert!(table.to_string().contains("Not checked: which locks"), "{table}");
+    let work = &table["rows"][0]["settings"]["work"];
     assert!(work["fails"]["command"].as_str().unwrap().contains("--set costs="), "{work}");
     assert_eq!(replay(&dir, &work["fails"])["digest"], replay(&dir, &work["fails"])["digest"]);
 }

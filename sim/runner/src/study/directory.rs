@@ -178,6 +178,7 @@ mod tests {
             unmet_faults: Vec::new(),
             cut_off_columns: vec![1],
             extrapolations: Vec::new(),
+            unchecked: Vec::new(),
             violation: None,
             costs_file: None,
             undecided: Some("no leader".to_string()),

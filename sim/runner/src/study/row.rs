@@ -4,6 +4,7 @@
 
 use std::path::PathBuf;
 
+use host::NoteKind;
 use seed::check::MetricUnit;
 use seed::internal::Extrapolation;
 use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, Violation, exit};
@@ -45,6 +46,9 @@ pub struct StudyRunRow {
     /// The fitted constants that the run used far outside their range.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extrapolations: Vec<Extrapolation>,
+    /// What the run has not checked although the user may expect it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
     /// The first violation of a check. Those of bounds can be recomputed from `data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub violation: Option<Violation>,
@@ -111,6 +115,7 @@ impl StudyRunRow {
             outcome.idle.iter().filter(|it| it.why == why).map(|it| it.kind.clone()).collect()
         };
         let is_cut_off = |index: &usize| is_lower_bound(outcome, &metrics[*index]);
+        let unchecked = run.evidence.notes.iter().filter(|it| it.kind == NoteKind::Unchecked);
         StudyRunRow {
             cell: cell.to_string(),
             seed: outcome.seed,
@@ -120,6 +125,7 @@ impl StudyRunRow {
             data: metrics.iter().map(datum).collect(),
             unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
             extrapolations: run.extrapolations.clone(),
+            unchecked: unchecked.map(|note| note.text.clone()).collect(),
             late_faults: idle_kinds(NoEffectReason::Late),
             unmet_faults: idle_kinds(NoEffectReason::Unmet),
             cut_off_columns: (0..metrics.len()).filter(is_cut_off).collect(),
@@ -143,6 +149,7 @@ impl StudyRunRow {
             unmet_faults: Vec::new(),
             cut_off_columns: Vec::new(),
             extrapolations: Vec::new(),
+            unchecked: Vec::new(),
             violation: None,
             undecided: None,
             costs_file: None,

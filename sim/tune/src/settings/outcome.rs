@@ -19,6 +19,9 @@ use super::trials::{RowTrials, replay_command, replay_overrides};
 /// More than one in this many inconclusive runs in a confirmation get a warning, as in a sweep.
 const INCONCLUSIVE_ONE_IN: usize = 10;
 
+/// Notes that differ only in a host or a number would otherwise bury the table.
+const UNCHECKED_NOTES_MAX: usize = 4;
+
 /// The chosen settings for each value of the varied one.
 pub struct SettingsTable {
     /// The name of the scenario.
@@ -278,6 +281,7 @@ fn review_confirmation(
 ) -> Result<Option<SummaryStatistics>, RunnerError> {
     let mut outage_ms = None;
     let mut extrapolated_constants = BTreeSet::new();
+    let mut unchecked = BTreeSet::new();
     let mut warn = |text| warnings.push(Warning { text, command: None });
     for (index, condition) in trials.conditions.iter().enumerate() {
         let mut rows: Vec<StudyRunRow> = Vec::new();
@@ -289,6 +293,11 @@ fn review_confirmation(
         for extrapolation in rows.iter().flat_map(|row| &row.extrapolations) {
             if extrapolated_constants.insert(extrapolation.constant.clone()) {
                 warn(format!("{extrapolation}."));
+            }
+        }
+        for text in rows.iter().flat_map(|row| &row.unchecked) {
+            if unchecked.len() < UNCHECKED_NOTES_MAX && unchecked.insert(text.clone()) {
+                warn(format!("Not checked: {text}."));
             }
         }
         let replaced = rows.iter().filter(|row| !seeds.contains(&row.seed)).count();
