@@ -51,6 +51,15 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
+/// The files that programs have read in this process for the first time since the last call.
+pub(crate) fn take_new_files_read() -> Vec<String> {
+    #[cfg(feature = "full")]
+    let paths = programs::internal::take_new_files_read();
+    #[cfg(not(feature = "full"))]
+    let paths = Vec::<std::path::PathBuf>::new();
+    paths.iter().map(|path| path.display().to_string()).collect()
+}
+
 /// This build runs no external programs, so no result depends on their files.
 #[cfg(not(feature = "full"))]
 pub(crate) fn external_programs_hash(_: &Scenario) -> Option<String> {

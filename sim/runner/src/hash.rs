@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::OnceLock;
 
 use seed::digest::Digest;
@@ -76,13 +77,19 @@ pub fn executable_hash() -> io::Result<String> {
     if let Some(hash) = CACHED_EXECUTABLE_HASH.get() {
         return Ok(hash.clone());
     }
-    let mut file = File::open(std::env::current_exe()?)?;
+    let hash = file_hash(&std::env::current_exe()?)?;
+    Ok(CACHED_EXECUTABLE_HASH.get_or_init(|| hash).clone())
+}
+
+/// A hash of a file's contents, which may not fit in memory.
+pub(crate) fn file_hash(path: &Path) -> io::Result<String> {
+    let mut file = File::open(path)?;
     let mut digest = Digest::default();
     let mut buffer = vec![0; 1 << 20];
     loop {
         let n = file.read(&mut buffer)?;
         if n == 0 {
-            return Ok(CACHED_EXECUTABLE_HASH.get_or_init(|| digest.hex()).clone());
+            return Ok(digest.hex());
         }
         digest.add(|b| b.extend_from_slice(&buffer[..n]));
     }

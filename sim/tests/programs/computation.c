@@ -131,7 +131,8 @@ static void handle_request(char *mode) {
 int main(int argc, char **argv) {
     struct addrinfo hints = {.ai_family = AF_INET, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE}, *address;
     int is_client = argc > 1 && !strcmp(argv[1], "client"), on = 1;
-    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    int is_udp = argc > 1 && !strcmp(argv[argc - 1], "udp");
+    int fd = socket(AF_INET, is_udp ? SOCK_DGRAM : SOCK_STREAM, 0);
     char byte = 0;
     setlinebuf(stdout);
     if (argc < 2 || getaddrinfo(is_client ? "n1" : NULL, "7000", &hints, &address)) return 2;
@@ -144,7 +145,15 @@ int main(int argc, char **argv) {
     }
     if (!strcmp(argv[1], "startup")) crunch(ITERATIONS);
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (bind(fd, address->ai_addr, address->ai_addrlen) || listen(fd, 8)) return 1;
+    if (bind(fd, address->ai_addr, address->ai_addrlen)) return 1;
+    while (is_udp) {
+        struct sockaddr peer;
+        socklen_t length = sizeof peer;
+        if (recvfrom(fd, &byte, 1, 0, &peer, &length) != 1) return 1;
+        crunch(ITERATIONS);
+        sendto(fd, &byte, 1, 0, &peer, length);
+    }
+    if (listen(fd, 8)) return 1;
     sem_init(&has_work, 0, 0);
     sem_init(&is_done, 0, 0);
     for (;;) {

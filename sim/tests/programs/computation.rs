@@ -32,7 +32,7 @@ fn cluster(test: &str, mode: &str, faults: &str) -> TestDir {
     let scenario = format!(
         "title = 'test'\nprofile = 'ssd_lan'\nfault = [{faults}]\nvars.mode = '{mode}'\n\
          cluster = {{ node = 'program', hosts = 1, config.run = '{program} {{mode}}' }}\n\
-         workload = [{{ kind = 'program', run = '{program} client', count = 1, within = '60s' }}]\n"
+         workload = [{{ kind = 'program', run = '{program} client {{mode}}', count = 1, within = '60s' }}]\n"
     );
     directory.write_file("s.toml", &scenario);
     directory
@@ -81,7 +81,8 @@ fn an_ignored_burst_warns_and_changes_nothing_else() {
 #[test]
 fn only_threads_that_serve_warn() {
     let directory = cluster("serving", "burst", "");
-    for (mode, count) in [("pieces", 1), ("worker", 1), ("startup", 0), ("compiler", 0)] {
+    for (mode, count) in [("pieces", 1), ("worker", 1), ("udp", 1), ("startup", 0), ("compiler", 0)]
+    {
         let run = directory.run_json(&format!("run s.toml --format json --set mode={mode}"));
         assert_eq!(warnings(&run[0]).len(), count, "{mode}: {}", run[0]["notes"]);
     }

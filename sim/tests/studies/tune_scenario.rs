@@ -129,6 +129,15 @@ fn conflicting_requirements_are_both_named_with_their_values() {
 }
 
 #[test]
+fn load_that_is_too_short_for_the_values_that_would_hold_is_no_conflict() {
+    let dir = directory_with_scenario("short-load");
+    let more = ["--set=count=1000", "--set=duration=1500ms", "--survive=pause 800ms"];
+    let row = &json_of(&dir, &tune_arguments(&more), 6)["rows"][0];
+    assert_eq!(row["status"], "inconclusive");
+    assert!(row["misses"].to_string().contains("lengthen"), "{row}");
+}
+
+#[test]
 fn setting_without_effect_gets_no_recommendation() {
     let dir = directory_with_scenario("no-effect");
     let more = ["--choose=max_clients", "--choose=max_range", "--set=election_timeout=500ms..1s"];
@@ -149,6 +158,68 @@ fn runs_that_test_nothing_give_no_recommendation() {
         let row = &json_of(&dir, &tune_arguments(&[short_reach, flag]), 6)["rows"][0];
         assert_eq!(row["status"], "inconclusive");
         assert!(row["misses"][0]["text"].as_str().unwrap().contains(reason), "{row}");
+    }
+}
+
+#[test]
+fn failure_that_needs_no_disruption_is_not_blamed_on_one() {
+    let dir = directory_with_scenario("blame");
+    // Heartbeats are 50 ms apart, and the search meets the pause first, at its starting value.
+    let more = ["--survive=pause 1ms", "--set=heartbeat=80ms"];
+    let row = &json_of(&dir, &tune_arguments(&more), 0)["rows"][0];
+    assert_eq!(
+        row["settings"]["election_timeout"]["fails"]["condition"], "without faults",
+        "{row}"
+    );
+}
+
+/// The first host leads for as long as it runs, whatever its argument is.
+const FIXED_LEADER: &str = "[ $1 = 1 ] && echo leading; . ./library.sh; sleep 1000";
+
+fn tune_fixed_leader(dir: &Path, flags: &str, argument: &str) -> Output {
+    fs::write(dir.join("member.sh"), FIXED_LEADER).unwrap();
+    let line = format!(
+        "tune --out=out --seeds=0..1 --format=json --hosts=3 --client=true {flags} --set timeout=5 \
+         leader_when=leading computation=ignored duration=2s final_fault=none service_healthy=false \
+         service_recovers=false -- sh member.sh {{id}} {{timeout}} {argument}"
+    );
+    let mut arguments: Vec<&str> = line.split_whitespace().collect();
+    arguments.insert(1, "--survive=link_holds 1ms");
+    wavetank_command(dir, &arguments).output().unwrap()
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn cluster_that_never_fails_over_gets_no_recommendation_and_is_run_again_after_a_change() {
+    let dir = scratch_dir("tune-scenario-no-failover");
+    let run = |library: &str| {
+        fs::write(dir.join("library.sh"), library).unwrap();
+        let output = tune_fixed_leader(&dir, "--choose=timeout>=5<=6", "");
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    let (code, table, _) = run("true");
+    assert!(code == Some(6) && table.contains("no member took over"), "{table}");
+    let (_, same_table, progress) = run("true");
+    assert!(same_table == table && progress.contains(" 0 runs"), "{progress}");
+    let (_, other_table, progress) = run("exit 1");
+    assert!(other_table != table && progress.contains("library.sh has changed"), "{progress}");
+}
+
+#[test]
+fn placeholders_and_variables_of_a_command_must_match() {
+    let dir = scratch_dir("tune-scenario-placeholders");
+    for (flags, argument, hint) in [
+        ("--choose=timeout", "{size}", "add --set size=VALUE"),
+        ("--choose=timeout", "--size={size}", "add --set size=VALUE"),
+        ("--choose=size --set=size=1", "1", "no command has the placeholder `{size}`"),
+    ] {
+        let output = tune_fixed_leader(&dir, flags, argument);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(64) && stderr.contains(hint), "{output:?}");
     }
 }
 

@@ -5,8 +5,8 @@ use std::cell::Cell;
 
 use crate::context::Context;
 
-/// A host that accepts no connection, as over UDP or as the consumer of a queue, has started once it
-/// has received this many messages. Lookups and handshakes at the start are fewer.
+/// A host that nobody contacts, such as the consumer of a queue, has started once it has received
+/// this many messages. Lookups and handshakes at the start are fewer.
 const MESSAGES_OF_STARTED_HOST: u32 = 64;
 /// A thread that others have woken this often since the start gets work from them.
 const WAKEUPS_OF_WORKER: u32 = 16;
@@ -28,8 +28,8 @@ pub(super) struct ThreadActivity {
     wakeup_count: Cell<u32>,
 }
 
-/// The thread has accepted a TCP connection.
-pub fn on_accept(ctx: &Context) {
+/// The thread has accepted a TCP connection, or received a datagram at a server's port.
+pub fn on_contact(ctx: &Context) {
     ctx.machine.computation.serving.has_started.set(true);
 }
 

@@ -66,7 +66,7 @@ impl Source {
                 let named = |error: io::Error| {
                     io::Error::other(format!("cannot copy {}: {error}", path.display()))
                 };
-                Inode::file(std::fs::read(path).map_err(named)?, *permissions, now)
+                Inode::file(crate::files_read::read(path).map_err(named)?, *permissions, now)
             }
             Source::Directory(permissions) => Inode::new(FileType::Directory, *permissions, now),
             Source::LinkTo(path) => match path.to_str() {

@@ -121,7 +121,7 @@ impl TreeCopy<'_> {
             return self.add_link(source, path);
         }
         if metadata.is_file() {
-            let data = std::fs::read(source)?;
+            let data = crate::files_read::read(source)?;
             // A script is executable even if its source is not.
             let execute_bits = if is_program(&data) { (permissions & 0o444) >> 2 } else { 0 };
             self.files.push((path, Inode::file(data, permissions | execute_bits, self.now)));

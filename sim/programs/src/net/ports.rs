@@ -107,6 +107,11 @@ impl Socket {
     pub(super) fn local_inet(&self) -> SocketAddr {
         self.local.borrow().as_inet().unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into())
     }
+
+    /// Whether the program has chosen the socket's port, as a server does.
+    pub(super) fn has_service_port(&self) -> bool {
+        !EPHEMERAL_PORTS.contains(&self.local_inet().port())
+    }
 }
 
 impl Ports {

@@ -243,6 +243,9 @@ impl Socket {
     ) -> SysResult<Incoming> {
         let incoming = self.wait_for_input(ctx, limit, flags, blocking).await?;
         if !self.is_unix() && !incoming.data.is_empty() {
+            if self.is_datagram() && self.has_service_port() {
+                serving::on_contact(ctx);
+            }
             serving::on_message(ctx);
         }
         Ok(incoming)

@@ -128,7 +128,7 @@ fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResul
 pub(super) fn open_executable(ctx: &Context, place: &Place, copy_name: &str) -> SysResult<File> {
     place.check_access(&ctx.credentials(), AccessMode::X_OK)?;
     match &place.entry {
-        Entry::Real(file) if file.is_executable_file() => Ok(File::open(&file.real_path)?),
+        Entry::Real(file) if file.is_executable_file() => Ok(file.open()?),
         Entry::Mounted(handle) => {
             let writes = |file: &OpenFile| {
                 file.flags.get().is_writable() && file.node_id() == Some(handle.node.id())

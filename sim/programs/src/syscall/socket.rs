@@ -116,7 +116,7 @@ pub async fn accept4(
     ctx.process().lowest_free_fd(Fd(0))?;
     let (socket, peer) = listener.accept(ctx, blocking).await?;
     if !socket.is_unix() {
-        serving::on_accept(ctx);
+        serving::on_contact(ctx);
     }
     addr.write(ctx, addrlen, &peer.to_bytes(listener.domain))?;
     ctx.process().open(FileKind::Socket(socket), flags.with_access(OpenFlags::O_RDWR))

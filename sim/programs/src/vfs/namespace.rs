@@ -21,7 +21,11 @@ pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
         Entry::Real(real) if real.kind == RealKind::File => install(
             ctx,
             place,
-            Inode::file(std::fs::read(&real.real_path)?, real.permissions | 0o600, real.mtime),
+            Inode::file(
+                crate::files_read::read(&real.real_path)?,
+                real.permissions | 0o600,
+                real.mtime,
+            ),
         )?,
         Entry::Real(real) if real.kind == RealKind::Directory => install(
             ctx,

@@ -119,8 +119,7 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
         Entry::Mounted(handle) => handle.clone(),
         Entry::Real(_) if access.contains(AccessMode::W_OK) => namespace::copy_up(ctx, &place)?,
         Entry::Real(real) => {
-            let file = std::fs::File::open(&real.real_path)?;
-            return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(file, real.clone())));
+            return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(real.open()?, real.clone())));
         }
         Entry::Device(device) => return Ok(FileKind::Device(*device)),
         _ => return Err(Errno::ENXIO),

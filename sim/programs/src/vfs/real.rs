@@ -46,6 +46,14 @@ pub struct RealFile {
 }
 
 impl RealFile {
+    /// Opens the file for reading, and records that the run depends on it.
+    pub fn open(&self) -> std::io::Result<std::fs::File> {
+        if self.lower.is_none() {
+            crate::files_read::record(&self.real_path);
+        }
+        std::fs::File::open(&self.real_path)
+    }
+
     pub fn is_executable_file(&self) -> bool {
         self.kind == RealKind::File && self.permissions & 0o111 != 0
     }

@@ -1,6 +1,6 @@
 //! The results directory of a study. `results.jsonl` has one line per finished run, keyed by the
 //! hash of the cell's inputs and by the seed. `envelope.json` identifies the build that produced
-//! them.
+//! them, and [`ProgramFiles`] the external programs.
 //!
 //! As in a sweep, each line is appended in a single write and has a checksum, so an interrupt or a
 //! full disk loses at most the last line. The hash covers everything that a cell's results depend
@@ -17,6 +17,7 @@ use std::path::Path;
 use host::human::count_with_noun;
 use serde::{Deserialize, Serialize};
 
+use super::program_files::ProgramFiles;
 use super::row::StudyRunRow;
 use crate::error::Error;
 use crate::hash::executable_hash;
@@ -49,11 +50,16 @@ pub struct OpenedStudyStore {
     pub corrupt_lines: usize,
     /// The number of runs from a different build that were dropped.
     pub other_build_runs: usize,
+    /// The file of a program whose change has made all stored runs stale, so that they were dropped.
+    pub changed_file: Option<String>,
 }
 
 impl OpenedStudyStore {
-    /// Tells the user of any corrupt lines, and returns the store.
-    pub fn report_corruption(self, session: &Session) -> StudyStore {
+    /// Tells the user of any corrupt lines or stale runs, and returns the store.
+    pub fn report_dropped_runs(self, session: &Session) -> StudyStore {
+        if let Some(file) = &self.changed_file {
+            session.emit_diagnostic(&format!("{file} has changed; all seeds will run again\n"));
+        }
         if self.corrupt_lines > 0 {
             let path = self.store.results_file.path.display();
             let lines = count_with_noun(self.corrupt_lines, "corrupt lines");
@@ -70,14 +76,15 @@ pub struct StudyStore {
     /// The open `results.jsonl`.
     pub results_file: ResultFile,
     rows: RowsByCellAndSeed,
+    program_files: ProgramFiles,
 }
 
 /// Runs by the hash of their cell, and their seed.
 pub(super) type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 
 impl StudyStore {
-    /// Opens or creates a directory. `on_mismatch` decides whether results from a different build are
-    /// dropped or cause an error.
+    /// Opens or creates a directory. `on_mismatch` decides whether results from a different build,
+    /// or from programs that have changed, are dropped or cause an error.
     pub fn open(dir: &Path, on_mismatch: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
@@ -98,19 +105,32 @@ impl StudyStore {
                         discard them with --fresh";
             return Err(Error::invalid_at(dir, text));
         }
+        let mut program_files = ProgramFiles::read(dir)?;
+        let has_own_runs = is_same_build && !bytes.is_empty();
+        let changed_file = has_own_runs.then(|| program_files.first_changed()).flatten();
+        if let Some(file) = &changed_file
+            && on_mismatch != OnResultsMismatch::DiscardResults
+        {
+            let text = format!(
+                "contains results from before {file} changed; choose another --out, or discard \
+                 them with --fresh"
+            );
+            return Err(Error::invalid_at(dir, &text));
+        }
         let (stored_rows, damaged) = parse_rows(&bytes);
-        let (rows, corrupt_lines, foreign) = if is_same_build {
-            (stored_rows, damaged, 0)
+        let other_build_runs = if is_same_build { 0 } else { stored_rows.len() };
+        let (rows, corrupt_lines) = if is_same_build && changed_file.is_none() {
+            (stored_rows, damaged)
         } else {
-            (RowsByCellAndSeed::new(), 0, stored_rows.len())
+            (RowsByCellAndSeed::new(), 0)
         };
         let results_file =
             ResultFile::create(dir, lock, &envelope, &format_checksummed_rows(&rows))?;
-        Ok(OpenedStudyStore {
-            store: StudyStore { results_file, rows },
-            corrupt_lines,
-            other_build_runs: foreign,
-        })
+        if rows.is_empty() {
+            program_files.clear()?;
+        }
+        let store = StudyStore { results_file, rows, program_files };
+        Ok(OpenedStudyStore { store, corrupt_lines, other_build_runs, changed_file })
     }
 
     /// Reads the runs that another build has stored in `dir`, and changes nothing there. Returns
@@ -130,7 +150,8 @@ impl StudyStore {
     /// Discards all stored results.
     pub fn clear(&mut self) -> Result<(), Error> {
         self.rows.clear();
-        self.results_file.clear()
+        self.results_file.clear()?;
+        self.program_files.clear()
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.
@@ -139,7 +160,9 @@ impl StudyStore {
     }
 
     /// Stores the result of a run.
-    pub fn append(&mut self, row: StudyRunRow) -> Result<(), Error> {
+    pub fn append(&mut self, mut row: StudyRunRow) -> Result<(), Error> {
+        // The files come first, so that no interrupt leaves a run whose files are unknown.
+        self.program_files.add(std::mem::take(&mut row.files_read))?;
         self.results_file.append(&json::to_json_string(&row))?;
         self.rows.insert((row.cell.clone(), row.seed), row);
         Ok(())
@@ -181,6 +204,7 @@ mod tests {
             unchecked: Vec::new(),
             violation: None,
             costs_file: None,
+            files_read: Vec::new(),
             undecided: Some("no leader".to_string()),
             cell: "c0ffee".to_string(),
             seed,
@@ -209,7 +233,7 @@ mod tests {
         drop(store);
         let truncated = [&bytes[..], b"{\"half\""].concat();
         std::fs::write(dir.join("results.jsonl"), truncated).unwrap();
-        let OpenedStudyStore { mut store, corrupt_lines, other_build_runs } =
+        let OpenedStudyStore { mut store, corrupt_lines, other_build_runs, .. } =
             StudyStore::open(&dir, OnResultsMismatch::Refuse).unwrap();
         assert_eq!((corrupt_lines, other_build_runs), (1, 0));
         assert_eq!(

@@ -86,7 +86,7 @@ impl CellRunner<'_> {
     ) -> Result<T, Error> {
         check_machine_for(scenario)?;
         let opened = StudyStore::open(&config.results_dir, OnResultsMismatch::DiscardResults)?;
-        let mut store = opened.report_corruption(session);
+        let mut store = opened.report_dropped_runs(session);
         if config.discard_stored_results {
             store.clear()?;
         }

@@ -58,6 +58,10 @@ pub struct StudyRunRow {
     /// The file with the measured costs of a run that did not pass, which its replay needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub costs_file: Option<PathBuf>,
+    /// The files that its programs have read, unless its worker has already reported them. They are
+    /// stored apart from the rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files_read: Vec<String>,
 }
 
 /// What stands for a check in the violations of `check.bounds`.
@@ -132,6 +136,7 @@ impl StudyRunRow {
             violation: outcome.violations.iter().find(|it| it.check != BOUNDS_CHECK_NAME).cloned(),
             undecided: outcome.undecided.first().cloned(),
             costs_file: None,
+            files_read: Vec::new(),
         }
     }
 
@@ -153,6 +158,7 @@ impl StudyRunRow {
             violation: None,
             undecided: None,
             costs_file: None,
+            files_read: Vec::new(),
         }
     }
 

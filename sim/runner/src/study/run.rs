@@ -159,7 +159,7 @@ impl<'a> ValidatedStudy<'a> {
             let runs = count_with_noun(opened.other_build_runs, "stored runs");
             self.note_unless_quiet(&format!("{path}: discarded {runs} from a different build\n"));
         }
-        let mut store = opened.report_corruption(self.session);
+        let mut store = opened.report_dropped_runs(self.session);
         if config.discard_stored_results {
             store.clear()?;
         }

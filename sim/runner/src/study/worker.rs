@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::cell::CellInputs;
 use super::row::StudyRunRow;
 use crate::error::Error;
+use crate::external_programs::take_new_files_read;
 use crate::session::{Session, save_costs_of_run};
 use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
@@ -92,6 +93,7 @@ pub fn serve_study_requests(
             match run_seed(session, scenario, seed) {
                 Ok((run, costs_file)) => send_response(&StudyRunRow {
                     costs_file,
+                    files_read: take_new_files_read(),
                     ..StudyRunRow::of(hash, &run, &cell.metrics)
                 }),
                 Err(error) => send_response(&SeedNotRunResponse::new(seed, error)),

@@ -10,9 +10,11 @@ use std::time::Duration;
 use host::unit::{DurationRange, nanos, show_duration};
 use kernel::error::Error;
 use kernel::internal::{StudyRunRow, Table, Value};
+use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
 
 use super::bound::Bound;
+use super::names::effective_value;
 use super::problem::Problem;
 use super::quantity::round_down;
 use super::scenario_files::OwnFaults;
@@ -22,6 +24,9 @@ use crate::timeouts::TolerableFault;
 pub const OUTAGE_METRIC: &str = "no_leader_max";
 /// By default, faults begin between this share of the load and twice that.
 const FAULTS_FROM_SHARE: f64 = 0.2;
+/// The end of the load heals every fault.
+const UNTIL_THE_LOAD_ENDS: Duration = Duration::from_secs(24 * 3_600);
+const NEEDS_MAJORITY_KEY: &str = "cluster.config.leader_needs_majority";
 
 /// What happens under a condition.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,6 +60,9 @@ pub struct Condition {
     pub load_min_ns: u64,
     /// Whether a run counts only if its fault has delayed something.
     pub needs_effect: bool,
+    /// The latest time at which the leader crashes for the rest of the load. An outage that may have
+    /// lasted until its return does not show that another member can take over.
+    pub leader_gone_from_ns: Option<u64>,
 }
 
 impl Condition {
@@ -69,12 +77,19 @@ pub fn recorded_metrics(bounds: &[Bound]) -> Vec<String> {
     bounds.iter().map(|it| it.metric.clone()).chain([OUTAGE_METRIC.into()]).collect()
 }
 
-/// Writes the conditions of a row. `pilot` is a run of [`Problem::scenario_file`] in that row, with
-/// the [`recorded_metrics`] of the problem's bounds. It shows how long the load is, and whether
-/// there is a leader.
+/// Whether the members that remain after a crash can have a leader.
+fn can_fail_over(scenario: &Scenario) -> bool {
+    let needs_majority = effective_value(scenario, NEEDS_MAJORITY_KEY) != Some("off");
+    scenario.cluster.hosts >= if needs_majority { 3 } else { 2 }
+}
+
+/// Writes the conditions of a row, which has `scenario`. `pilot` is a run of it, with the
+/// [`recorded_metrics`] of the problem's bounds. It shows how long the load is, and whether there
+/// is a leader.
 pub fn write_conditions(
     session: &Session,
     problem: &Problem,
+    scenario: &Scenario,
     pilot: &StudyRunRow,
 ) -> Result<Vec<Condition>, Error> {
     let is_measured = |column: usize| pilot.data.get(column).is_some_and(Option::is_some);
@@ -101,7 +116,14 @@ pub fn write_conditions(
         // A default disruption is short, and may well fall between two fsyncs of a light load.
         let needs_effect =
             matches!(kind, ConditionKind::Disruption(_)) && !problem.has_default_disruptions;
-        Ok::<_, Error>(Condition { kind, file, bounds, load_min_ns: nanos(load_min), needs_effect })
+        Ok::<_, Error>(Condition {
+            kind,
+            file,
+            bounds,
+            load_min_ns: nanos(load_min),
+            needs_effect,
+            leader_gone_from_ns: None,
+        })
     };
     let with_fault =
         |fault: Table| problem.files.variant(OwnFaults::None).append("extra_fault", [fault]);
@@ -138,14 +160,18 @@ pub fn write_conditions(
         conditions.push(condition);
     }
     if has_leader {
-        let variant = with_fault(fault("crash"));
-        conditions.push(write(
-            ConditionKind::LeaderCrash,
-            &format!("crash-at-{at}"),
-            variant,
-            bounds,
-            Duration::ZERO,
-        )?);
+        // With an early restart, a cluster that never fails over would seem to.
+        let stays_down = can_fail_over(scenario);
+        let (stem, crash) = if stays_down {
+            ("crash", fault("crash").set("lasts", UNTIL_THE_LOAD_ENDS))
+        } else {
+            ("restart", fault("crash"))
+        };
+        let stem = format!("{stem}-at-{at}");
+        let condition =
+            write(ConditionKind::LeaderCrash, &stem, with_fault(crash), bounds, Duration::ZERO)?;
+        let leader_gone_from_ns = stays_down.then(|| nanos(when.max));
+        conditions.push(Condition { leader_gone_from_ns, ..condition });
     }
     Ok(conditions)
 }

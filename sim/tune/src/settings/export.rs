@@ -36,6 +36,7 @@ struct RowJson<'a> {
     margin: Option<f64>,
     outage_ms: Option<OutageJson>,
     confirmation_seeds: Option<String>,
+    load_ms: Option<u64>,
     misses: Vec<MissJson<'a>>,
 }
 
@@ -107,6 +108,7 @@ impl SettingsTable {
                 max: it.max,
             }),
             confirmation_seeds: confirmed.map(|it| format!("{:?}", it.seeds)),
+            load_ms: confirmed.map(|it| it.load_ns / 1_000_000),
             misses: row.misses().iter().map(miss_json).collect(),
         }
     }
@@ -163,7 +165,7 @@ fn status(row: &Row) -> &'static str {
     match &row.result {
         RowResult::Holds(_) if row.is_recommended() => "confirmed",
         RowResult::Holds(_) => "unlimited",
-        RowResult::Infeasible(misses) if misses.iter().all(Miss::is_inconclusive) => "inconclusive",
+        _ if row.is_inconclusive() => "inconclusive",
         RowResult::Infeasible(_) => "infeasible",
         RowResult::Unconfirmed(_) => "unconfirmed",
     }

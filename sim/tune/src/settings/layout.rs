@@ -106,10 +106,12 @@ impl SettingsTable {
         let confirmed = self.rows.iter().find_map(Row::confirmed).expect("a row has held");
         let seed_count = confirmed.seeds.end - confirmed.seeds.start;
         let undetected = format_percent(1.0 - 0.05_f64.powf(1.0 / seed_count as f64));
+        let loads = self.rows.iter().filter_map(Row::confirmed).map(|it| it.load_ns);
+        let load = format_ns(loads.min().unwrap_or(confirmed.load_ns));
         format!(
             "Each row held under every condition in {seed_count} seeds that the search did not use: a \
              failure rate below {undetected} (95% confidence). The margin is the distance to the last \
-             value that held."
+             value that held. Work that is rarer than once in {load} of load may not have been tested."
         )
     }
 
@@ -176,11 +178,16 @@ impl SettingsTable {
                 RowResult::Infeasible(misses) if misses.len() == 1 => {
                     "No value helps. The closest is"
                 }
+                RowResult::Infeasible(_) if row.is_inconclusive() => {
+                    "No value could be shown to hold. One run had"
+                }
                 RowResult::Infeasible(_) => "The requirements conflict. One fails with",
                 RowResult::Unconfirmed(_) => "Every candidate failed on new seeds. The last was",
             };
             for (index, miss) in row.misses().iter().enumerate() {
-                let lead = if index == 0 { lead } else { "Another fails with" };
+                let another =
+                    if row.is_inconclusive() { "Another had" } else { "Another fails with" };
+                let lead = if index == 0 { lead } else { another };
                 let text = format!("{lead} {}: {}.", format_values(&miss.values), miss.describe());
                 failures.push((self.about_row(row, &text), Some(&miss.command)));
             }

@@ -13,7 +13,7 @@ use report::run::why::describe_election_cause;
 use super::bound::Bound;
 use super::conditions::ConditionKind;
 use super::quantity::Quantity;
-use super::search::{Edge, Finding, Point, Rejection, Requirement, Run};
+use super::search::{Edge, Finding, Point, Rejection, Requirement, Run, Trials};
 use super::trials::{RowTrials, replay_command, replay_overrides};
 
 /// More than one in this many inconclusive runs in a confirmation get a warning, as in a sweep.
@@ -48,9 +48,7 @@ impl SettingsTable {
     pub fn exit_code(&self) -> i32 {
         let codes = self.rows.iter().map(|row| match &row.result {
             RowResult::Holds(_) if row.is_recommended() => exit::OK,
-            RowResult::Infeasible(misses) if misses.iter().all(Miss::is_inconclusive) => {
-                exit::VACUOUS
-            }
+            _ if row.is_inconclusive() => exit::VACUOUS,
             _ => exit::NOT_SHOWN,
         });
         if self.is_complete { codes.max().unwrap_or(exit::OK) } else { exit::INTERRUPTED }
@@ -91,6 +89,8 @@ pub struct Confirmed {
     pub seeds: Range<u64>,
     /// The time without a leader after its crash, in milliseconds.
     pub outage_ms: Option<SummaryStatistics>,
+    /// How long the load was in the first of the seeds, without a disruption.
+    pub load_ns: u64,
 }
 
 pub struct ChosenSetting {
@@ -185,6 +185,11 @@ impl Row {
         }
     }
 
+    /// Whether the search has failed at values that the runs could not judge, and that might hold.
+    pub fn is_inconclusive(&self) -> bool {
+        self.misses().iter().any(Miss::is_inconclusive)
+    }
+
     pub fn is_recommended(&self) -> bool {
         self.confirmed()
             .is_some_and(|it| it.settings.iter().all(|it| it.recommendation().is_some()))
@@ -201,12 +206,18 @@ impl Row {
                 }
                 let outage_ms = review_confirmation(trials, point, seeds, &mut warnings)?;
                 let derived = trials.problem.derived_values(trials.row, point);
-                RowResult::Holds(Confirmed { settings, derived, seeds: seeds.clone(), outage_ms })
+                let first = trials.result(point, Run { condition: 0, seed: seeds.start })?;
+                let load_ns = first.expect("the point has held").load_ns;
+                let seeds = seeds.clone();
+                RowResult::Holds(Confirmed { settings, derived, seeds, outage_ms, load_ns })
             }
+            // Each of these stands for its own requirement, which another run may well meet.
             Finding::Infeasible(rejections) => RowResult::Infeasible(
                 rejections.iter().map(|it| miss(trials, it)).collect::<Result<_, _>>()?,
             ),
-            Finding::Unconfirmed(rejection) => RowResult::Unconfirmed(miss(trials, rejection)?),
+            Finding::Unconfirmed(rejection) => {
+                RowResult::Unconfirmed(simplest_miss(trials, rejection)?)
+            }
         };
         if let Some(rejection) = trials.safety_violation.clone() {
             let miss = miss(trials, &rejection)?;
@@ -228,7 +239,7 @@ fn chosen_setting(
     let limit = match &edge.beyond {
         Some(rejection) if edge.is_set_by_a_run() => {
             let value = setting.value(rejection.point[index]);
-            Limit::Requirement(value, Box::new(miss(trials, rejection)?))
+            Limit::Requirement(value, Box::new(simplest_miss(trials, rejection)?))
         }
         _ if setting.ladder.limit.is_some() => Limit::Given,
         _ => Limit::Nothing,
@@ -239,6 +250,22 @@ fn chosen_setting(
         margin: setting.ladder.distance(edge.rung, rung),
         limit,
     })
+}
+
+/// Blames a disruption or a crash only if the same seed does not fail without it as well.
+fn simplest_miss(
+    trials: &mut RowTrials<'_, '_>,
+    rejection: &Rejection,
+) -> Result<Miss, RunnerError> {
+    let is_failure = |it: &Rejection| {
+        matches!(it.main_breach().requirement, Requirement::Check(_) | Requirement::Bound(_))
+    };
+    let mut undisturbed = None;
+    if is_failure(rejection) {
+        let run = Run { condition: 0, ..rejection.run };
+        undisturbed = trials.first_rejection(&rejection.point, &[run])?.filter(is_failure);
+    }
+    miss(trials, undisturbed.as_ref().unwrap_or(rejection))
 }
 
 fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, RunnerError> {

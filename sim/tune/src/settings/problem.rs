@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use host::unit::DurationRange;
+use kernel::doc::TomlDoc;
 use kernel::error::Error;
+use kernel::internal::find_set_key;
 use kernel::library::full_set_key;
 use kernel::scenario::Scenario;
 use kernel::session::Session;
@@ -15,7 +17,9 @@ use super::bound::Bound;
 use super::names::{DerivedSetting, Names, Roles, effective_value};
 use super::quantity::Quantity;
 use super::request::{TuningDefaults, TuningRequest};
-use super::scenario_files::{OwnFaults, ScenarioFiles, is_undefined, scalar};
+use super::scenario_files::{
+    OwnFaults, ScenarioFiles, is_undefined, placeholder_arguments, scalar,
+};
 use super::search::Point;
 use super::setting::Setting;
 use super::syntax::{Choice, Variation};
@@ -57,18 +61,9 @@ impl Problem {
         let written = session.library.written_keys(&request.scenario)?;
         let defaults = TuningDefaults::read(&written)?;
         let files = ScenarioFiles::create(parent_dir, request, &defaults, &written)?;
-        let is_added = |name: &String| files.added_variables.contains(name);
-        if let Some(Choice { name, .. }) = request
-            .choices
-            .iter()
-            .find(|it| is_undefined(&written, &it.name) && !is_added(&it.name))
-        {
-            return Err(Error::usage(format!(
-                "--choose `{name}`: the search needs a value to start from; add --set {name}=VALUE"
-            )));
-        }
         let scenario_file =
             files.write("without-added-bounds", &files.variant(OwnFaults::Certain))?;
+        check_placeholders(session, request, &written, &files, &scenario_file)?;
         let mut fixed: Overrides = request
             .overrides
             .iter()
@@ -181,6 +176,44 @@ impl Problem {
         let row_value = Vec::from_iter(self.row_value(row));
         [self.fixed.clone(), row_value, self.chosen_values(point), self.derived_values(row, point)]
             .concat()
+    }
+}
+
+/// Requires a value for each placeholder, and a placeholder for each chosen variable. A program may
+/// well take the text `{size}` for a zero, and then hold with any timeout.
+fn check_placeholders(
+    session: &Session,
+    request: &TuningRequest,
+    written: &TomlDoc,
+    files: &ScenarioFiles,
+    scenario_file: &str,
+) -> Result<(), Error> {
+    let has_no_value = |name: &&str| {
+        is_undefined(written, name) && !files.added_variables.iter().any(|added| added == name)
+    };
+    let chosen = || request.choices.iter().map(|it| it.name.as_str());
+    if let Some(name) = chosen().find(has_no_value) {
+        return Err(Error::usage(format!(
+            "--choose `{name}`: the search needs a value to start from; add --set {name}=VALUE"
+        )));
+    }
+    // A name that is misspelt in one of the two places is easier to see from this side.
+    if files.runs_programs
+        && let Ok(scenario) = session.load_scenario(scenario_file, &[])
+    {
+        for name in chosen().filter(|name| !name.contains('.')) {
+            find_set_key(&scenario, &files.qualify(name)).map_err(|why| {
+                Error::usage(format!(
+                    "--choose: no command has the placeholder `{{{name}}}`, and {why}"
+                ))
+            })?;
+        }
+    }
+    match placeholder_arguments(written).find(has_no_value) {
+        Some(name) => Err(Error::usage(format!(
+            "the placeholder `{{{name}}}` has no value; add --set {name}=VALUE"
+        ))),
+        None => Ok(()),
     }
 }
 

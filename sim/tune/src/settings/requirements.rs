@@ -61,7 +61,8 @@ pub fn judge(condition: &Condition, row: &StudyRunRow) -> Judgement {
         }
         other => row
             .undecided
-            .clone()
+            .as_deref()
+            .map(in_one_line)
             .or(unproven.clone())
             .or(Some(format!("the verdict is `{}`", other.word()))),
     };
@@ -77,8 +78,24 @@ pub fn judge(condition: &Condition, row: &StudyRunRow) -> Judgement {
                 format!("the load ended after {load}, before the disruption was over; lengthen it")
             })
         })
+        .or_else(|| {
+            let outage_ns = measure(condition.bounds.len())?.value;
+            (condition.leader_gone_from_ns? + outage_ns >= row.load_ns).then(|| {
+                let load = format_ns(row.load_ns);
+                format!(
+                    "no member took over well within the load of {load}; lengthen it if one would"
+                )
+            })
+        })
         .or(unproven);
     reason.map_or(Judgement::Holds, Judgement::Inconclusive)
+}
+
+/// Fits a reason into the cell of a table. Of a traceback, the last line says the most.
+fn in_one_line(text: &str) -> String {
+    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let first = lines.next().unwrap_or_default();
+    lines.next_back().map_or(first.into(), |last| format!("{first} ... {last}"))
 }
 
 #[cfg(test)]
@@ -96,6 +113,7 @@ mod tests {
             bounds: vec![Bound::parse("write_max <= 1s").unwrap()],
             load_min_ns: 2_000_000_000,
             needs_effect: true,
+            leader_gone_from_ns: None,
         };
         judge(&condition, &StudyRunRow::parse(&line).unwrap())
     }
@@ -113,6 +131,11 @@ mod tests {
             (format!(r#"{PASS},"unmet_faults":["pause"]"#), Some(900), "`pause` met nothing"),
             (PASS.replace("3000000000", "1000000000"), Some(900), "before the disruption was over"),
             (PASS.replace("pass", "vacuous") + r#","undecided":"no acks""#, Some(900), "no acks"),
+            (
+                PASS.replace("pass", "vacuous") + r#","undecided":"a\nb\n c\n""#,
+                Some(900),
+                "a ... c",
+            ),
             (PASS.replace("pass", "unknown"), Some(900), "`unknown`"),
             (PASS.replace("pass", "fail"), Some(900), "`fail`"),
         ] {

@@ -89,7 +89,9 @@ pub fn tune_scenario(
         rows: Vec::new(),
         is_complete: false,
     };
-    let fill = |runner: &mut CellRunner<'_>| fill_rows(session, &problem, runner, &mut table);
+    let fill = |runner: &mut CellRunner<'_>| {
+        fill_rows(session, &problem, &row_scenarios, runner, &mut table)
+    };
     let result = CellRunner::scope(session, &problem.scenario, &config, stop, fill)?;
     report::progress::clear_progress_line();
     match result {
@@ -112,20 +114,21 @@ fn runs_dir_name(rows: &[Arc<Scenario>]) -> String {
 fn fill_rows(
     session: &Session,
     problem: &Problem,
+    row_scenarios: &[Arc<Scenario>],
     runner: &mut CellRunner<'_>,
     table: &mut SettingsTable,
 ) -> Result<(), RunnerError> {
     let started = Instant::now();
     let mut progress = ProgressLine::new("tune", 0).with_item_noun("runs");
     let mut start = problem.start();
-    for row in 0..problem.row_count() {
+    for (row, scenario) in row_scenarios.iter().enumerate() {
         let describe = |point: &Point| {
             format_values(
                 &[Vec::from_iter(problem.row_value(row)), problem.chosen_values(point)].concat(),
             )
         };
         let pilot = run_pilot(session, problem, row, table.search_seeds.start, runner)?;
-        let conditions = write_conditions(session, problem, &pilot)?;
+        let conditions = write_conditions(session, problem, scenario, &pilot)?;
         let plan = SearchPlan {
             ladders: problem.settings.iter().map(|it| it.ladder.clone()).collect(),
             condition_count: conditions.len(),

@@ -33,6 +33,7 @@ pub struct ScenarioFiles {
     is_certain: Vec<bool>,
     /// The placeholders that only the command line defines.
     pub added_variables: Vec<String>,
+    pub runs_programs: bool,
 }
 
 impl ScenarioFiles {
@@ -82,6 +83,7 @@ impl ScenarioFiles {
             common,
             is_certain: (0..written.count_tables("fault")).map(is_certain).collect(),
             added_variables,
+            runs_programs: runs_programs(written),
         })
     }
 
@@ -148,6 +150,19 @@ fn given_values(request: &TuningRequest) -> impl Iterator<Item = (&str, &str)> {
     let varied = request.variation.iter().map(|it| (it.name.as_str(), it.values[0].as_str()));
     let set = request.overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     derived.chain(varied).chain(set)
+}
+
+/// The names of the arguments `{name}` and `--flag={name}` in the scenario's commands. Elsewhere in an
+/// argument, braces are more likely to be the program's own.
+pub fn placeholder_arguments(written: &TomlDoc) -> impl Iterator<Item = &str> {
+    let commands = written.keys().filter(|key| key.ends_with(".run"));
+    let words = commands.filter_map(|key| scalar(written, key)).flat_map(str::split_whitespace);
+    let values = words.filter_map(|word| word.trim_matches(['\'', '"']).rsplit('=').next());
+    let is_name = |name: &&str| {
+        name.starts_with(char::is_alphabetic)
+            && name.chars().all(|it| it.is_alphanumeric() || it == '_')
+    };
+    values.filter_map(|value| value.strip_prefix('{')?.strip_suffix('}')).filter(is_name)
 }
 
 /// Whether the scenario has the placeholder `{name}`, but no value for it.

@@ -52,6 +52,11 @@ pub struct TolerableFault {
 }
 
 impl TolerableFault {
+    /// How long the fault lasts.
+    pub fn duration(&self) -> Duration {
+        self.duration
+    }
+
     fn daily(kind: &str, duration: Duration, reason: &'static str) -> TolerableFault {
         TolerableFault {
             fault_name: kind.to_string(),

@@ -14,12 +14,16 @@ use report::terminal::{ColourMode, print_stderr, print_stdout};
 use tune::settings::{
     Bound, Choice, Derivation, SearchOptions, TuningRequest, Variation, tune_scenario,
 };
+use tune::timeouts::TolerableFault;
 
 use super::{INTERRUPTED_MESSAGE, TuneArgs, TuneFormat};
 use crate::args::{parse_memory_limit, setting};
 use crate::commands::storm::ProtocolArg;
 
 const DEFAULT_SEEDS: Range<u64> = 0..10;
+/// The load of a command, in lengths of its longest disruption. A timeout that outlasts it can make
+/// an outage three times as long, which starts at up to 40% of the load and may need a second round.
+const LOAD_PER_DISRUPTION: u32 = 8;
 
 /// The arguments that say what to tune.
 #[derive(Debug, clap::Args)]
@@ -96,6 +100,8 @@ impl ScenarioArgs {
         storm.protocol = self.speaks.map(ClientProtocol::from);
         storm.port = self.port;
         storm.final_fault_only = true;
+        let longest = args.survive.iter().map(TolerableFault::duration).max().unwrap_or_default();
+        storm.load_duration = storm.load_duration.max(LOAD_PER_DISRUPTION * longest);
         // Printed commands refer to the file, so another command must not overwrite it.
         let hash = short_hash(format!("{storm:?} {:?}", std::env::current_dir().ok()).as_bytes());
         let parent = args.out.clone().unwrap_or_else(|| session.state_dir("tune"));

@@ -1,0 +1,35 @@
+//! The real files that the programs of this process have read: executables, libraries, imported
+//! modules and initial files. Stored results are stale once one of them changes.
+//!
+//! Runs only add to the list, so nothing in it can reach another seed or a digest.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+struct FilesRead {
+    all: BTreeSet<PathBuf>,
+    untaken: Vec<PathBuf>,
+}
+
+static FILES_READ: Mutex<FilesRead> =
+    Mutex::new(FilesRead { all: BTreeSet::new(), untaken: Vec::new() });
+
+pub(crate) fn record(path: &Path) {
+    let mut files = FILES_READ.lock().unwrap_or_else(PoisonError::into_inner);
+    if !files.all.contains(path) {
+        files.all.insert(path.into());
+        files.untaken.push(path.into());
+    }
+}
+
+/// Reads a whole file, and records it.
+pub(crate) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
+    record(path);
+    std::fs::read(path)
+}
+
+/// The files that were read for the first time since the last call. Those of images are left out.
+pub fn take_new_files_read() -> Vec<PathBuf> {
+    std::mem::take(&mut FILES_READ.lock().unwrap_or_else(PoisonError::into_inner).untaken)
+}
