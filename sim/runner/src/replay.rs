@@ -45,7 +45,7 @@ fn build_expect_table(
     digest: &str,
 ) -> Result<ExpectedOutcome, Error> {
     // A plan tests later versions of a program too, so it must not keep the costs of this one.
-    let has_costs = seed::internal::costs_path(scenario).is_some();
+    let has_costs = seed::internal::charges_computation(scenario);
     let settings = overrides.settings.iter().filter(|(key, _)| !has_costs || key != COSTS_KEY);
     Ok(ExpectedOutcome {
         check: kind.check.clone(),

@@ -177,6 +177,7 @@ fn mistakes_with_costs_are_named() {
         .assert_exit_and_phrases(74, &["copy the file from the machine"]);
     run(&format!("{CHARGED} costs=s.toml")).assert_exit_and_phrases(65, &["not a costs file"]);
     let scenario = fs::read_to_string(directory.0.join("s.toml")).unwrap();
+    let scenario = scenario.replace("{mode}", "{mode} {costs}");
     directory.write_file("s.toml", &format!("vars.costs = 1\n{scenario}"));
     run("--set costs=2").assert_exit_and_phrases(0, &[]);
     run(CHARGED).assert_exit_and_phrases(65, &["rename `vars.costs`"]);

@@ -164,17 +164,15 @@ fn runs_that_test_nothing_give_no_recommendation() {
 #[test]
 fn failure_that_needs_no_disruption_is_not_blamed_on_one() {
     let dir = directory_with_scenario("blame");
-    // Heartbeats are 50 ms apart, and the search meets the pause first, at its starting value.
-    let more = ["--survive=pause 1ms", "--set=heartbeat=80ms"];
-    let row = &json_of(&dir, &tune_arguments(&more), 0)["rows"][0];
-    assert_eq!(
-        row["settings"]["election_timeout"]["fails"]["condition"], "without faults",
-        "{row}"
-    );
+    // The run with the pause has set the timeout, so it is the first that each size meets.
+    let more = ["--choose=election_timeout", "--choose=max value", "--bound=disk_used_max <= 1MB"];
+    let settings = &json_of(&dir, &tune_arguments(&more), 0)["rows"][0]["settings"];
+    assert_eq!(settings["election_timeout"]["fails"]["condition"], "under pause 300ms");
+    assert_eq!(settings["value"]["fails"]["condition"], "without faults", "{settings}");
 }
 
 /// The first host leads for as long as it runs, whatever its argument is.
-const FIXED_LEADER: &str = "[ $1 = 1 ] && echo leading; . ./library.sh; sleep 1000";
+const FIXED_LEADER: &str = "[ $1 = 1 ] && echo leading; . ${0%/*}/library.sh; sleep 1000";
 
 fn tune_fixed_leader(dir: &Path, flags: &str, argument: &str) -> Output {
     fs::write(dir.join("member.sh"), FIXED_LEADER).unwrap();
@@ -183,9 +181,7 @@ fn tune_fixed_leader(dir: &Path, flags: &str, argument: &str) -> Output {
          leader_when=leading computation=ignored duration=2s final_fault=none service_healthy=false \
          service_recovers=false -- sh member.sh {{id}} {{timeout}} {argument}"
     );
-    let mut arguments: Vec<&str> = line.split_whitespace().collect();
-    arguments.insert(1, "--survive=link_holds 1ms");
-    wavetank_command(dir, &arguments).output().unwrap()
+    wavetank_command(dir, &line.split_whitespace().collect::<Vec<_>>()).output().unwrap()
 }
 
 #[test]
@@ -316,7 +312,8 @@ fn computation_of_a_command_sets_its_limit_and_is_replayed() {
     fs::write(dir.join("server.py"), COMPUTING_SERVER).unwrap();
     let line = "tune --seeds=0..1 --speaks=http --port=8080 --bound=write_max<=400ms --set work=1000 \
         duration=2s swarm=false final_fault=none service_healthy=false service_recovers=false";
-    let more = ["--survive=pause 1ms", "--choose=max work", "--", "python3", "server.py", "{work}"];
+    let more =
+        ["--survive=pause 200ms", "--choose=max work", "--", "python3", "server.py", "{work}"];
     let arguments: Vec<&str> = line.split_whitespace().chain(more).collect();
     let table = json_of(&dir, &arguments, 0);
     assert!(table.to_string().contains("Not checked: which locks"), "{table}");
