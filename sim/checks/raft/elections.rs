@@ -388,8 +388,10 @@ impl ElectionMetrics {
         let is_leaderless = self.leaderless_gaps.is_open();
         self.is_cut_off_by_heal |= match observed.get() {
             // The election after a crash takes its course, unless it needs the rebooted nodes.
-            Some(KernelEvent::Booted { .. }) if is_leaderless => {
-                self.booted_by_heal.push(observed.host);
+            // A boot takes time, so their own events come too late to be recognised here.
+            Some(KernelEvent::Phase { name: "heal" }) if is_leaderless => {
+                let is_down = |node: &usize| !view.is_live(*node) && !view.has_completed_job(*node);
+                self.booted_by_heal = (0..view.node_count()).filter(is_down).collect();
                 2 * self.booted_by_heal.len() >= view.node_count()
             }
             // A stalled leader still counts, but a longer stall might have deposed it.

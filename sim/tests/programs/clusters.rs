@@ -411,6 +411,30 @@ fn an_outage_that_the_healed_leader_ends_is_cut_off() {
 }
 
 #[test]
+fn an_outage_is_cut_off_if_the_heal_restores_the_majority() {
+    // n3 takes over at 8 s, which is after the heal.
+    let is_cut_off = |crashed: &str| {
+        let body = format!(
+            r#"
+            fault = [{{ kind = 'crash', on = '{crashed}', when = '500ms' }}]
+            [cluster]
+            node = 'program'
+            hosts = 3
+            [cluster.config]
+            run = "sh -c '[ -e a ] || echo {{host}} early; touch a; sync; sleep 8; echo {{host}} late; sleep 99'"
+            leader_when = 'n1 early|n3 late'
+            [check]
+            eventually = ['leader_within(5s)']"#
+        );
+        let run = run_as_json(&write_cluster("cluster_regains_majority", &body), "");
+        assert_eq!(run["verdict"], "pass", "{run}");
+        run["measures"]["no_leader_cut_off"] == 1.0
+    };
+    assert!(is_cut_off("n1,n2"));
+    assert!(!is_cut_off("n1"));
+}
+
+#[test]
 fn a_partition_leaves_clients_connected_to_both_sides() {
     let directory = write_cluster(
         "cluster_partition",
