@@ -20,9 +20,14 @@ fn every_key_of_the_built_in_scenarios_is_explained() {
     for path in all.filter(|path| path.starts_with(project_root().join("sim/scenarios"))) {
         let text = fs::read_to_string(&path).unwrap();
         let doc = TomlDoc::parse(&path.display().to_string(), &text, "").unwrap();
-        let parts =
-            doc.keys().filter(|key| !key.starts_with("vars.")).flat_map(|key| key.split('.'));
-        keys.extend(parts.filter(|part| part.parse::<u64>().is_err()).map(str::to_string));
+        for key in doc.keys() {
+            // The scenario names its variables and its groups of hosts.
+            let parents = [""].into_iter().chain(key.split('.'));
+            let parts = key.split('.').zip(parents).filter(|(part, parent)| {
+                !["vars", "group"].contains(parent) && part.parse::<u64>().is_err()
+            });
+            keys.extend(parts.map(|(part, _)| part.to_string()));
+        }
     }
     assert!(keys.len() > 50, "{keys:?}");
     let unknown = |key: &&String| !run_wavetank(&["explain", key.as_str()]).status.success();

@@ -56,7 +56,7 @@ fn sections(doc: &TomlDoc, table: &str) -> Vec<String> {
             triggers.filter(|trigger| !doc.children(trigger).is_empty()).collect()
         }
         // These do not affect a run.
-        "ci" | "claim" | "incident" => Vec::new(),
+        "ci" | "claim" | "incident" | "tune" => Vec::new(),
         _ => vec![table.to_string()],
     }
 }

@@ -33,6 +33,7 @@ pub fn table_schemas() -> Vec<TableSchema> {
         ("ci", [CiBudget::fields(), OptionalCiKeys::fields()].concat(), &[]),
         ("limits", Limits::fields(), &[]),
         ("claim", Vec::new(), CLAIM_KEY_DOCS),
+        ("tune", Vec::new(), TUNE_KEY_DOCS),
     ];
     let schema = |(table, mut fields, docs): (&'static str, Vec<SettingField>, KeyDocs)| {
         fields.extend(docs.iter().map(|&(name, kind, about)| field(name, kind, about)));
@@ -53,13 +54,6 @@ const TOP_LEVEL_KEY_DOCS: KeyDocs = &[
         "extra_fault",
         "list of tables",
         "With `like`: faults to add after the inherited ones. Each has the keys of a `[[fault]]`.",
-    ),
-    (
-        "tune",
-        "table",
-        "The defaults of `tune`, which other commands ignore: `choose`, `derive`, `vary`, `bounds` \
-         and `survive` as its flags, `faults_at` for when disruptions begin, and a table `set` of \
-         keys that apply only while the scenario is tuned.",
     ),
     (
         "vars",
@@ -125,6 +119,43 @@ const WORKLOAD_KEY_DOCS: KeyDocs = &[
          costs as much CPU time as any other workload, and may take at most an hour of virtual \
          time. Off by default.",
     ),
+];
+const TUNE_KEY_DOCS: KeyDocs = &[
+    (
+        "choose",
+        "list of settings",
+        "The settings that `tune` chooses, in this order. `--choose` replaces the list.",
+    ),
+    (
+        "derive",
+        "list of equations",
+        "Settings that follow from another, such as `heartbeat_ms = election_ms / 10`. `--derive` \
+         adds to them.",
+    ),
+    (
+        "vary",
+        "text",
+        "A setting and its values, such as `payload=10KB,1MB`. `tune` prints a row for each. \
+         `--vary` replaces it.",
+    ),
+    (
+        "bounds",
+        "list of comparisons",
+        "Limits on metrics that `tune` requires, besides `check.bounds`. `--bound` adds to them.",
+    ),
+    (
+        "survive",
+        "list of faults",
+        "The disruptions that must not cause an election, such as `disk_stall 1s`. They replace \
+         those that `tune` takes from the profile, and `--survive` replaces both.",
+    ),
+    (
+        "faults_at",
+        "range of durations",
+        "When the disruptions and the leader's crash begin, after the start of the load. By \
+         default after 20% to 40% of it.",
+    ),
+    ("set", "table", "Keys of the scenario that apply only while it is tuned. `--set` wins."),
 ];
 const SWARM_KEY_DOCS: KeyDocs = &[(
     "around",
