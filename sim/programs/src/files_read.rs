@@ -9,17 +9,17 @@ use std::sync::{Mutex, PoisonError};
 
 struct FilesRead {
     all: BTreeSet<PathBuf>,
-    untaken: Vec<PathBuf>,
+    in_order: Vec<PathBuf>,
 }
 
 static FILES_READ: Mutex<FilesRead> =
-    Mutex::new(FilesRead { all: BTreeSet::new(), untaken: Vec::new() });
+    Mutex::new(FilesRead { all: BTreeSet::new(), in_order: Vec::new() });
 
 pub(crate) fn record(path: &Path) {
     let mut files = FILES_READ.lock().unwrap_or_else(PoisonError::into_inner);
     if !files.all.contains(path) {
         files.all.insert(path.into());
-        files.untaken.push(path.into());
+        files.in_order.push(path.into());
     }
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     std::fs::read(path)
 }
 
-/// The files that were read for the first time since the last call. Those of images are left out.
-pub fn take_new_files_read() -> Vec<PathBuf> {
-    std::mem::take(&mut FILES_READ.lock().unwrap_or_else(PoisonError::into_inner).untaken)
+/// The files that have been read, apart from the first `count`. Those of images are left out.
+pub fn files_read_after(count: usize) -> Vec<PathBuf> {
+    FILES_READ.lock().unwrap_or_else(PoisonError::into_inner).in_order[count..].to_vec()
 }

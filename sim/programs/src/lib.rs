@@ -102,7 +102,7 @@ pub use syscall::table::markdown as syscall_table;
 pub mod internal {
     pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 
-    pub use crate::files_read::take_new_files_read;
+    pub use crate::files_read::files_read_after;
     pub use crate::launch::{ClientSettings, ImageSettings};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};

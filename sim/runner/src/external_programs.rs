@@ -51,13 +51,20 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
-/// The files that programs have read in this process for the first time since the last call.
-pub(crate) fn take_new_files_read() -> Vec<String> {
-    #[cfg(feature = "full")]
-    let paths = programs::internal::take_new_files_read();
-    #[cfg(not(feature = "full"))]
-    let paths = Vec::<std::path::PathBuf>::new();
-    paths.iter().map(|path| path.display().to_string()).collect()
+/// A position in the list of the files that programs have read in this process.
+#[derive(Default)]
+pub(crate) struct FilesReadCursor(usize);
+
+impl FilesReadCursor {
+    /// The files that this cursor has not returned yet.
+    pub(crate) fn take_new(&mut self) -> Vec<String> {
+        #[cfg(feature = "full")]
+        let paths = programs::internal::files_read_after(self.0);
+        #[cfg(not(feature = "full"))]
+        let paths = Vec::<std::path::PathBuf>::new();
+        self.0 += paths.len();
+        paths.iter().map(|path| path.display().to_string()).collect()
+    }
 }
 
 /// This build runs no external programs, so no result depends on their files.

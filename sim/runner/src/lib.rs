@@ -37,6 +37,7 @@ mod external_programs;
 pub mod library;
 pub mod origin;
 mod preflight;
+mod program_files;
 pub mod replay;
 pub mod result;
 pub mod saved_plans;

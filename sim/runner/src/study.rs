@@ -40,7 +40,6 @@ mod lower_bounds;
 pub(crate) mod on_demand;
 mod outcome;
 mod prevention;
-mod program_files;
 mod read;
 pub(crate) mod row;
 mod run;

@@ -3,6 +3,7 @@
 //! clients here are scripts that print a fixed history.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use crate::pages;
 use crate::program::project_root;
@@ -464,4 +465,57 @@ fn allowing_stale_reads_allows_nothing_else() {
             "{result}"
         );
     }
+}
+
+#[test]
+fn stored_passes_are_not_reused_after_a_library_has_changed() {
+    let dir = TestDir::new("changed-library");
+    dir.write_file("client.sh", "#!/bin/sh\n. \"${0%/*}/library.sh\"");
+    fs::set_permissions(dir.0.join("client.sh"), PermissionsExt::from_mode(0o755)).unwrap();
+    dir.write_file("library.sh", "true");
+    dir.write_file(
+        "s.toml",
+        "title = 'test'\nprofile = 'ssd_lan'\ncluster = { hosts = 1, program = 'sleep 99' }\n\
+         workload = [{ kind = 'program', run = './client.sh', count = 1 }]\n\
+         check.always = ['command_succeeds']",
+    );
+    let sweep = |flags: &str| dir.run_wavetank(&format!("sweep s.toml --seeds 0..2 {flags}"));
+    sweep("--out kept").assert_exit_and_phrases(0, &[]);
+    sweep("--out kept").assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
+    sweep("--jobs 1").assert_exit_and_phrases(0, &[]);
+    dir.write_file("library.sh", "false");
+    for flags in ["--out kept", "--resume"] {
+        sweep(flags).assert_exit_and_phrases(65, &["library.sh changed"]);
+    }
+    sweep("--jobs 1").assert_exit_and_phrases(6, &["c1 exited with 1"]);
+
+    // In another checkout, the library of that checkout counts.
+    let other = TestDir::new("changed-library-copy");
+    for name in ["client.sh", "s.toml"] {
+        fs::copy(dir.0.join(name), other.0.join(name)).unwrap();
+    }
+    fs::rename(dir.0.join("kept"), other.0.join("kept")).unwrap();
+    other.write_file("library.sh", "true");
+    other
+        .run_wavetank("sweep s.toml --seeds 0..2 --out kept")
+        .assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
+}
+
+#[test]
+fn a_study_notices_a_file_that_its_stored_runs_have_not_read() {
+    let dir = TestDir::new("added-file");
+    fs::create_dir(dir.0.join("data")).unwrap();
+    dir.write_file("data/first", "");
+    dir.write_file(
+        "s.toml",
+        "title = 'test'\nprofile = 'ssd_lan'\ncluster = { hosts = 1, program = 'sleep 99' }\n\
+         workload = [{ kind = 'program', run = 'true', count = 1, files = 'data:/data' }]",
+    );
+    let study = "study s.toml --seeds 0..1 --vary hosts=1,2 --measure acks --out kept";
+    dir.run_wavetank(study).assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(study).assert_exit_and_phrases(0, &["reusing stored results for 2 of 2"]);
+    dir.write_file("data/second", "");
+    dir.run_wavetank(study).assert_exit_and_phrases(65, &["an initial file changed"]);
+    dir.run_wavetank(&format!("{study} --fresh")).assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(study).assert_exit_and_phrases(0, &["reusing stored results for 2 of 2"]);
 }

@@ -7,6 +7,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
+use crate::external_programs::has_external_programs;
 use crate::hash::{inputs_hash, short_hash};
 
 /// Everything that a worker needs to run a cell.
@@ -35,11 +36,13 @@ pub struct Cell {
     pub(super) label: String,
     pub(super) inputs: CellInputs,
     pub(super) hash: String,
+    pub(super) runs_programs: bool,
 }
 
 impl Cell {
     /// The cell of `inputs`, which have been loaded as `scenario`.
     pub fn new(label: String, inputs: CellInputs, scenario: &Scenario) -> Cell {
-        Cell { label, hash: inputs.hash(scenario), inputs }
+        let runs_programs = has_external_programs(scenario);
+        Cell { label, hash: inputs.hash(scenario), inputs, runs_programs }
     }
 }

@@ -17,11 +17,11 @@ use std::path::Path;
 use host::human::count_with_noun;
 use serde::{Deserialize, Serialize};
 
-use super::program_files::ProgramFiles;
 use super::row::StudyRunRow;
 use crate::error::Error;
 use crate::hash::executable_hash;
 use crate::json;
+use crate::program_files::{ProgramFiles, ProgramsByCell};
 use crate::result_store::{
     OnResultsMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
     parse_checksummed_lines, parse_envelope_json, read_if_exists,
@@ -86,6 +86,15 @@ impl StudyStore {
     /// Opens or creates a directory. `on_mismatch` decides whether results from a different build,
     /// or from programs that have changed, are dropped or cause an error.
     pub fn open(dir: &Path, on_mismatch: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
+        StudyStore::open_for_cells(dir, on_mismatch, ProgramsByCell::new())
+    }
+
+    /// Like [`StudyStore::open`], and also compares the programs of `cells`.
+    pub(super) fn open_for_cells(
+        dir: &Path,
+        on_mismatch: OnResultsMismatch,
+        cells: ProgramsByCell,
+    ) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
         let program = executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
@@ -107,7 +116,12 @@ impl StudyStore {
         }
         let mut program_files = ProgramFiles::read(dir)?;
         let has_own_runs = is_same_build && !bytes.is_empty();
-        let changed_file = has_own_runs.then(|| program_files.first_changed()).flatten();
+        let unnamed = "an image, a bind mount or an initial file";
+        let changed_file = has_own_runs.then(|| {
+            let in_cell = program_files.has_changed_cell(&cells).then(|| unnamed.to_string());
+            program_files.first_changed().or(in_cell)
+        });
+        let changed_file = changed_file.flatten();
         if let Some(file) = &changed_file
             && on_mismatch != OnResultsMismatch::DiscardResults
         {
@@ -129,6 +143,7 @@ impl StudyStore {
         if rows.is_empty() {
             program_files.clear()?;
         }
+        program_files.add_cells(cells)?;
         let store = StudyStore { results_file, rows, program_files };
         Ok(OpenedStudyStore { store, corrupt_lines, other_build_runs, changed_file })
     }
@@ -151,7 +166,7 @@ impl StudyStore {
     pub fn clear(&mut self) -> Result<(), Error> {
         self.rows.clear();
         self.results_file.clear()?;
-        self.program_files.clear()
+        self.program_files.clear_files()
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::cell::CellInputs;
 use super::row::StudyRunRow;
 use crate::error::Error;
-use crate::external_programs::take_new_files_read;
+use crate::external_programs::FilesReadCursor;
 use crate::session::{Session, save_costs_of_run};
 use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
@@ -76,6 +76,7 @@ pub fn serve_study_requests(
     }
     send_response(&WorkerHandshake::new(name));
     let mut loaded: Option<(CellInputs, String, Arc<Scenario>)> = None;
+    let mut files_read = FilesReadCursor::default();
     let parse = |line: &str| serde_json::from_str(line).ok();
     for StudyWorkerRequest { cell, seeds } in spawn_request_reader(parse)? {
         if loaded.as_ref().is_none_or(|(previous, ..)| *previous != cell) {
@@ -93,7 +94,7 @@ pub fn serve_study_requests(
             match run_seed(session, scenario, seed) {
                 Ok((run, costs_file)) => send_response(&StudyRunRow {
                     costs_file,
-                    files_read: take_new_files_read(),
+                    files_read: files_read.take_new(),
                     ..StudyRunRow::of(hash, &run, &cell.metrics)
                 }),
                 Err(error) => send_response(&SeedNotRunResponse::new(seed, error)),

@@ -26,6 +26,7 @@ use crate::changes::RunOverrides;
 use crate::claims::accept::Spread;
 use crate::error::Error;
 use crate::parallel::{ShouldStopFn, parallel_for_each};
+use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::session::Session;
 
@@ -231,7 +232,9 @@ fn stored_sweep_results(
         return Ok(BTreeMap::new());
     }
     let (manifest, lines, _) = read_sweep_without_lock(&directory)?;
-    if !manifest.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?) {
+    if !manifest.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?)
+        || ProgramFiles::read(&directory)?.first_changed().is_some()
+    {
         return Ok(BTreeMap::new());
     }
     let wanted = lines.range(entry.seeds.clone());

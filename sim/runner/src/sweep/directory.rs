@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::envelope::{SCHEMA_VERSION, SweepManifest};
 use crate::error::Error;
+use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::result_store::{
     LinesBySeed, OnResultsMismatch, ResultFile, check_schema_version, format_checksummed_lines,
@@ -23,6 +24,8 @@ pub struct OpenedSweepDirectory {
     pub has_discarded_results: bool,
     /// The stored envelope, if it is from a different build. In that case no results may be added.
     pub other_build_envelope: Option<SweepManifest>,
+    /// The files that the programs of the stored results have read.
+    pub(crate) program_files: ProgramFiles,
 }
 
 /// Opens or creates a directory for results under `manifest`.
@@ -44,6 +47,7 @@ pub fn open_sweep_directory(
     let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_envelope_json);
     let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(manifest));
     let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
+    let mut program_files = ProgramFiles::read(dir)?;
     if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
         && on_mismatch != OnResultsMismatch::DiscardResults
     {
@@ -60,6 +64,7 @@ pub fn open_sweep_directory(
                 corrupt_lines,
                 has_discarded_results: false,
                 other_build_envelope: Some(stored),
+                program_files,
             });
         } else {
             "contains results from another build of this program or of the programs under test, \
@@ -68,16 +73,32 @@ pub fn open_sweep_directory(
         };
         return Err(Error::invalid_at(dir, why));
     }
+    let changed_file =
+        (same_inputs && !bytes.is_empty()).then(|| program_files.first_changed()).flatten();
+    if let Some(file) = &changed_file
+        && on_mismatch != OnResultsMismatch::DiscardResults
+    {
+        let why = format!(
+            "contains results from before {file} changed; use `merge` to summarise them, or start \
+             over by choosing another --out or deleting the directory"
+        );
+        return Err(Error::invalid_at(dir, &why));
+    }
+    let same_inputs = same_inputs && changed_file.is_none();
     let (result_lines_by_seed, corrupt_lines) =
         if same_inputs { parse_results_by_seed(&bytes) } else { (LinesBySeed::new(), 0) };
     let results_file =
         ResultFile::create(dir, lock, manifest, &format_checksummed_lines(&result_lines_by_seed))?;
+    if result_lines_by_seed.is_empty() {
+        program_files.clear()?;
+    }
     Ok(OpenedSweepDirectory {
         results_file,
         result_lines_by_seed,
         corrupt_lines,
         has_discarded_results: !same_inputs && !bytes.is_empty(),
         other_build_envelope: None,
+        program_files,
     })
 }
 

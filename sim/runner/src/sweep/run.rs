@@ -22,10 +22,10 @@ use super::state::{SweepEvent, SweepState};
 use super::tasks::TaskQueue;
 use crate::costs;
 use crate::error::Error;
-use crate::external_programs::has_external_programs;
 use crate::hash::short_hash;
 use crate::origin::RunProvenance;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
+use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
 use crate::saved_plans;
@@ -116,6 +116,7 @@ impl<'a> Sweep<'a> {
             corrupt_lines,
             has_discarded_results,
             other_build_envelope: other,
+            mut program_files,
         } = directory::open_sweep_directory(&dir, &manifest, on_mismatch)?;
         let path = results_file.path.clone();
         if has_discarded_results && matches!(config.resume_mode, ResumeMode::IfPresent) {
@@ -138,6 +139,7 @@ impl<'a> Sweep<'a> {
             && on_mismatch == OnResultsMismatch::DiscardResults
         {
             results_file.clear()?;
+            program_files.clear()?;
             result_lines_by_seed.clear();
         }
         let build_mismatch = other.and_then(|stored| BuildMismatch::detect(&stored, &manifest));
@@ -199,6 +201,7 @@ impl<'a> Sweep<'a> {
             pending_count,
             budget_deadline,
             tasks,
+            program_files,
             state: Arc::new(Mutex::new(state)),
         })
     }
@@ -259,12 +262,6 @@ impl<'a> Sweep<'a> {
             path.display(),
             lines.len()
         ));
-        if has_external_programs(&self.loaded_spec.scenario) {
-            self.session.emit_diagnostic(
-                "  if a library or module that the programs use has changed since then, delete \
-                 that directory\n",
-            );
-        }
     }
 
     /// Rejects incomplete results from a different build. The error suggests commands for
@@ -303,6 +300,7 @@ pub struct LockedSweep<'a> {
     pending_count: u64,
     budget_deadline: Option<Instant>,
     tasks: TaskQueue,
+    program_files: ProgramFiles,
     state: Arc<Mutex<SweepState>>,
 }
 
@@ -344,7 +342,8 @@ impl LockedSweep<'_> {
         } else if config.apply_ci_time_limit {
             tasks.deadline = Some(Instant::now() + Duration::from_secs(ci.seconds));
         }
-        let runner = SeedRunner::new(session, loaded_spec, tasks);
+        let runner =
+            SeedRunner::new(session, loaded_spec, tasks).with_program_files(self.program_files);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         let directory = self.sweep.directory();

@@ -18,8 +18,9 @@ use super::spec::LoadedRunSpec;
 use super::tasks::{SeedTask, TaskQueue};
 use super::worker;
 use crate::error::Error;
-use crate::external_programs::has_external_programs;
+use crate::external_programs::{FilesReadCursor, has_external_programs};
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison, run_workers};
+use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::session::Session;
 use crate::worker::{
@@ -102,6 +103,8 @@ pub(super) struct SeedRunner<'a> {
     loaded_spec: &'a LoadedRunSpec,
     pub tasks: TaskQueue,
     peak_usage: Mutex<PeakUsage>,
+    /// `None` if the results are not stored, or depend on no external program.
+    program_files: Option<Mutex<ProgramFiles>>,
 }
 
 impl<'a> SeedRunner<'a> {
@@ -110,7 +113,19 @@ impl<'a> SeedRunner<'a> {
         loaded_spec: &'a LoadedRunSpec,
         tasks: TaskQueue,
     ) -> SeedRunner<'a> {
-        SeedRunner { session, loaded_spec, tasks, peak_usage: Mutex::default() }
+        SeedRunner {
+            session,
+            loaded_spec,
+            tasks,
+            peak_usage: Mutex::default(),
+            program_files: None,
+        }
+    }
+
+    /// Adds the files that the programs of each run have read to `files`.
+    pub fn with_program_files(self, files: ProgramFiles) -> SeedRunner<'a> {
+        let has_programs = has_external_programs(&self.loaded_spec.scenario);
+        SeedRunner { program_files: has_programs.then(|| Mutex::new(files)), ..self }
     }
 
     /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all
@@ -168,8 +183,11 @@ impl<'a> SeedRunner<'a> {
     ) {
         let worker = |index, messages| {
             let number = index as u64;
+            // The threads share one list, which may also have the files of an earlier sweep.
+            let mut files_read = FilesReadCursor::default();
             while let Some(task) = self.tasks.next(Some(number), stop) {
                 let run = self.loaded_spec.run_request(self.session, &task.request);
+                let run = SeedResult { files_read: files_read.take_new(), ..run };
                 self.report_or_rerun(&task, run, number, &messages);
             }
         };
@@ -180,10 +198,17 @@ impl<'a> SeedRunner<'a> {
     fn report_or_rerun(
         &self,
         task: &SeedTask,
-        run: SeedResult,
+        mut run: SeedResult,
         worker: u64,
         messages: &Sender<WorkerMessage<SeedResult>>,
     ) {
+        // Now, because the worker's next results rely on them, and this one may be held back.
+        let paths = std::mem::take(&mut run.files_read);
+        if let Some(files) = &self.program_files
+            && let Err(error) = lock_ignoring_poison(files).add(paths)
+        {
+            let _ = messages.send(WorkerMessage::Fatal(error));
+        }
         let result = match &task.first_run {
             Some((first, _)) => rerun::combine_with_rerun_result(SeedResult::clone(first), &run),
             None if rerun::needs_rerun(&run) => {

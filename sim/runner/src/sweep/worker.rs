@@ -9,6 +9,8 @@ use host::unit::Size;
 
 use super::spec::{LoadedRunSpec, ScenarioRunSpec, SeedRequest};
 use crate::error::Error;
+use crate::external_programs::FilesReadCursor;
+use crate::result::SeedResult;
 use crate::session::Session;
 use crate::worker::child;
 
@@ -32,8 +34,10 @@ pub fn serve_seed_requests(
     let loaded = LoadedRunSpec::new(session, spec)?;
     child::send_response(&child::WorkerHandshake::new(&loaded.inputs_hash()));
     let parse = |line: &str| serde_json::from_str::<SeedRequest>(line).ok();
+    let mut files_read = FilesReadCursor::default();
     for request in child::spawn_request_reader(parse)? {
-        child::send_response(&loaded.run_request(session, &request));
+        let result = loaded.run_request(session, &request);
+        child::send_response(&SeedResult { files_read: files_read.take_new(), ..result });
     }
     Ok(())
 }
