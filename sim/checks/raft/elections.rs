@@ -231,6 +231,16 @@ impl LeadershipTracker {
         voters.all(|(_, needs_majority)| *needs_majority)
     }
 
+    /// Whether some group has no majority without the hosts that are `down`.
+    fn lacks_majority(&self, node_count: usize, down: &[usize]) -> bool {
+        self.groups.values().any(|group| match &group.program_voters {
+            Some((voters, _)) => {
+                2 * voters.iter().filter(|it| down.contains(it)).count() >= voters.len()
+            }
+            None => 2 * down.len() >= node_count,
+        })
+    }
+
     /// Whether every group that ever had a leader has one now.
     fn all_led_groups_have_leader(&self, view: &CheckView<'_>) -> bool {
         let mut groups = self.groups.values().filter(|g| g.last_leader.is_some());
@@ -392,7 +402,7 @@ impl ElectionMetrics {
             Some(KernelEvent::Phase { name: "heal" }) if is_leaderless => {
                 let is_down = |node: &usize| !view.is_live(*node) && !view.has_completed_job(*node);
                 self.booted_by_heal = (0..view.node_count()).filter(is_down).collect();
-                2 * self.booted_by_heal.len() >= view.node_count()
+                self.leadership.lacks_majority(view.node_count(), &self.booted_by_heal)
             }
             // A stalled leader still counts, but a longer stall might have deposed it.
             Some(KernelEvent::DiskGoesOn { .. }) => {

@@ -412,16 +412,18 @@ fn an_outage_that_the_healed_leader_ends_is_cut_off() {
 
 #[test]
 fn an_outage_is_cut_off_if_the_heal_restores_the_majority() {
-    // n3 takes over at 8 s, which is after the heal.
+    // n3 takes over at 8 s, which is after the heal. n4 and n5 do not vote.
     let is_cut_off = |crashed: &str| {
         let body = format!(
             r#"
             fault = [{{ kind = 'crash', on = '{crashed}', when = '500ms' }}]
             [cluster]
             node = 'program'
-            hosts = 3
+            hosts = 5
             [cluster.config]
             run = "sh -c '[ -e a ] || echo {{host}} early; touch a; sync; sleep 8; echo {{host}} late; sleep 99'"
+            [cluster.group.voters]
+            hosts = ['n1', 'n2', 'n3']
             leader_when = 'n1 early|n3 late'
             [check]
             eventually = ['leader_within(5s)']"#
@@ -431,7 +433,7 @@ fn an_outage_is_cut_off_if_the_heal_restores_the_majority() {
         run["measures"]["no_leader_cut_off"] == 1.0
     };
     assert!(is_cut_off("n1,n2"));
-    assert!(!is_cut_off("n1"));
+    assert!(!is_cut_off("n1,n4,n5"));
 }
 
 #[test]
