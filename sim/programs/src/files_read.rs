@@ -1,5 +1,5 @@
 //! The real files that the programs of this process have read: executables, libraries, imported
-//! modules and initial files. Stored results are stale once one of them changes.
+//! modules, initial files and those of bind mounts. Stored results are stale once one changes.
 //!
 //! Runs only add to the list, so nothing in it can reach another seed or a digest.
 

@@ -6,7 +6,7 @@
 mod files;
 
 #[cfg(feature = "full")]
-pub(crate) use files::{external_programs_hash, initial_files_contain};
+pub(crate) use files::{external_programs_hash, images_hash, initial_files_contain};
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
@@ -70,6 +70,11 @@ impl FilesReadCursor {
 /// This build runs no external programs, so no result depends on their files.
 #[cfg(not(feature = "full"))]
 pub(crate) fn external_programs_hash(_: &Scenario) -> Option<String> {
+    None
+}
+
+#[cfg(not(feature = "full"))]
+pub(crate) fn images_hash(_: &Scenario) -> Option<String> {
     None
 }
 

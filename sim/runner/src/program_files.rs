@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,9 +15,8 @@ use crate::hash::file_hash;
 use crate::json;
 use crate::result_store::read_if_exists;
 
-/// The hash of each cell's images, bind mounts and initial files, by the hash of the cell. A sweep
-/// has it in its envelope.
-pub(crate) type ProgramsByCell = BTreeMap<String, String>;
+/// The hash of each cell's images, by the hash of the cell. A sweep has it in its envelope.
+pub(crate) type ImagesByCell = BTreeMap<String, String>;
 
 /// Installing any library rewrites this index. The libraries that it leads to are listed themselves.
 const LOADER_CACHE: &str = "/etc/ld.so.cache";
@@ -24,23 +24,30 @@ const LOADER_CACHE: &str = "/etc/ld.so.cache";
 pub(crate) struct ProgramFiles {
     path: PathBuf,
     hashes: Hashes,
+    opened_at: SystemTime,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Hashes {
     working_directory: String,
-    /// A file that could not be read has no hash.
+    /// A file whose contents are not known has no hash.
     files: BTreeMap<String, Option<String>>,
-    cells: ProgramsByCell,
+    cells: ImagesByCell,
 }
 
 impl Hashes {
-    /// CI may resume in another checkout, whose files then stand for those of the first.
+    /// CI may resume in another checkout, whose files then stand for those of the first. A
+    /// directory that has none of them unchanged, and lacks some, is no checkout.
     fn move_to(self, working_directory: &Path) -> Hashes {
+        let moved = |path: &str| {
+            let relative = Path::new(path).strip_prefix(&self.working_directory).ok()?;
+            Some(working_directory.join(relative).display().to_string())
+        };
+        let candidates = || self.files.iter().filter_map(|(path, it)| Some((moved(path)?, it)));
+        let is_checkout = candidates().all(|(path, _)| Path::new(&path).exists())
+            || candidates().any(|(path, hash)| hash.is_some() && hash_of(&path) == *hash);
         let rebase = |(path, hash): (String, Option<String>)| {
-            let relative = Path::new(&path).strip_prefix(&self.working_directory).ok();
-            let moved = relative.map(|it| working_directory.join(it)).filter(|it| it.exists());
-            (moved.map_or(path, |it| it.display().to_string()), hash)
+            (moved(&path).filter(|_| is_checkout).unwrap_or(path), hash)
         };
         let files = self.files.into_iter().map(rebase).collect();
         let working_directory = working_directory.display().to_string();
@@ -58,7 +65,8 @@ impl ProgramFiles {
             serde_json::from_slice(&bytes).unwrap_or(Hashes { files, ..Hashes::default() })
         });
         let working_directory = std::env::current_dir().unwrap_or_default();
-        Ok(ProgramFiles { hashes: hashes.unwrap_or_default().move_to(&working_directory), path })
+        let hashes = hashes.unwrap_or_default().move_to(&working_directory);
+        Ok(ProgramFiles { path, hashes, opened_at: SystemTime::now() })
     }
 
     /// A file that differs from what the stored runs have read.
@@ -67,12 +75,12 @@ impl ProgramFiles {
         changed.map(|(path, _)| path.clone())
     }
 
-    /// Whether any of `cells` has been run with other programs.
-    pub(crate) fn has_changed_cell(&self, cells: &ProgramsByCell) -> bool {
+    /// Whether any of `cells` has been run with another image.
+    pub(crate) fn has_changed_cell(&self, cells: &ImagesByCell) -> bool {
         cells.iter().any(|(cell, hash)| self.hashes.cells.get(cell).is_some_and(|it| it != hash))
     }
 
-    pub(crate) fn add_cells(&mut self, cells: ProgramsByCell) -> Result<(), Error> {
+    pub(crate) fn add_cells(&mut self, cells: ImagesByCell) -> Result<(), Error> {
         assert!(!self.has_changed_cell(&cells), "the stale runs are dropped first");
         let count = self.hashes.cells.len();
         self.hashes.cells.extend(cells);
@@ -90,9 +98,27 @@ impl ProgramFiles {
         let is_result =
             |path: &String| dir.as_ref().is_some_and(|dir| Path::new(path).starts_with(dir));
         for path in paths.into_iter().filter(|path| path != LOADER_CACHE && !is_result(path)) {
-            self.hashes.files.entry(path).or_insert_with_key(|path| hash_of(path));
+            self.hashes.files.entry(path).or_insert_with_key(|path| {
+                // A file that was edited meanwhile may not be the one that the run has read.
+                let hash = hash_of(path);
+                let modified = std::fs::metadata(path).and_then(|it| it.modified());
+                let since_opening = self.opened_at..SystemTime::now();
+                hash.filter(|_| !modified.is_ok_and(|at| since_opening.contains(&at)))
+            });
         }
         if self.hashes.files.len() == count { Ok(()) } else { self.write() }
+    }
+
+    /// Replaces the files by those of the sweeps in `dirs`. One in which they differ has no hash.
+    pub(crate) fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
+        self.clear()?;
+        for dir in dirs {
+            for (path, hash) in ProgramFiles::read(dir)?.hashes.files {
+                let known = self.hashes.files.entry(path).or_insert_with(|| hash.clone());
+                known.take_if(|it| Some(&*it) != hash.as_ref());
+            }
+        }
+        if self.hashes.files.is_empty() { Ok(()) } else { self.write() }
     }
 
     pub(crate) fn clear(&mut self) -> Result<(), Error> {

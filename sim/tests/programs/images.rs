@@ -227,3 +227,29 @@ fn an_image_of_busybox_and_musl_runs() {
     let lines = ["pid 1 0 10.0.0.1", "lookup found 10.1.0.1", "lookup found 10.9.9.9"];
     assert_output(&directory, LOGS, 0, &lines);
 }
+
+#[test]
+fn a_study_notices_another_image_and_a_changed_bind_mount_but_not_its_own_output() {
+    let directory = write_host("image_study", "", "volumes = '.:/src'", "ls /src; . /src/library");
+    fs::write(directory.join("library"), "true").unwrap();
+    let study = "study s.toml --seeds 0..1 --vary hosts=1,2 --measure acks --out results/one \
+                 --report r.html";
+    assert_output(&directory, study, 0, &[]);
+    assert_output(&directory, study, 0, &["reusing stored results for 2 of 2"]);
+    fs::write(directory.join("library"), "true; true").unwrap();
+    assert_output(&directory, study, 65, &["library changed"]);
+    assert_output(&directory, &format!("{study} --fresh"), 0, &[]);
+
+    // The configuration is part of an image's id.
+    let rebuild = "mkdir new && cd new && tar xf ../app.tar && sed -i s/hello/howdy/ config.json \
+                   && rm ../app.tar && tar cf ../app.tar *";
+    assert!(
+        Command::new("sh")
+            .args(["-c", rebuild])
+            .current_dir(&directory)
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_output(&directory, study, 65, &["an image changed"]);
+}

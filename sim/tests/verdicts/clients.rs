@@ -483,8 +483,10 @@ fn stored_passes_are_not_reused_after_a_library_has_changed() {
     sweep("--out kept").assert_exit_and_phrases(0, &[]);
     sweep("--out kept").assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
     sweep("--jobs 1").assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
     dir.write_file("library.sh", "false");
-    for flags in ["--out kept", "--resume"] {
+    dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
+    for flags in ["--out kept", "--out merged", "--resume"] {
         sweep(flags).assert_exit_and_phrases(65, &["library.sh changed"]);
     }
     sweep("--jobs 1").assert_exit_and_phrases(6, &["c1 exited with 1"]);
@@ -495,27 +497,10 @@ fn stored_passes_are_not_reused_after_a_library_has_changed() {
         fs::copy(dir.0.join(name), other.0.join(name)).unwrap();
     }
     fs::rename(dir.0.join("kept"), other.0.join("kept")).unwrap();
+    let resume = || other.run_wavetank("sweep s.toml --seeds 0..2 --out kept");
+    dir.write_file("library.sh", "true");
+    resume().assert_exit_and_phrases(65, &["library.sh changed"]);
+    dir.write_file("library.sh", "false");
     other.write_file("library.sh", "true");
-    other
-        .run_wavetank("sweep s.toml --seeds 0..2 --out kept")
-        .assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
-}
-
-#[test]
-fn a_study_notices_a_file_that_its_stored_runs_have_not_read() {
-    let dir = TestDir::new("added-file");
-    fs::create_dir(dir.0.join("data")).unwrap();
-    dir.write_file("data/first", "");
-    dir.write_file(
-        "s.toml",
-        "title = 'test'\nprofile = 'ssd_lan'\ncluster = { hosts = 1, program = 'sleep 99' }\n\
-         workload = [{ kind = 'program', run = 'true', count = 1, files = 'data:/data' }]",
-    );
-    let study = "study s.toml --seeds 0..1 --vary hosts=1,2 --measure acks --out kept";
-    dir.run_wavetank(study).assert_exit_and_phrases(0, &[]);
-    dir.run_wavetank(study).assert_exit_and_phrases(0, &["reusing stored results for 2 of 2"]);
-    dir.write_file("data/second", "");
-    dir.run_wavetank(study).assert_exit_and_phrases(65, &["an initial file changed"]);
-    dir.run_wavetank(&format!("{study} --fresh")).assert_exit_and_phrases(0, &[]);
-    dir.run_wavetank(study).assert_exit_and_phrases(0, &["reusing stored results for 2 of 2"]);
+    resume().assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
 }

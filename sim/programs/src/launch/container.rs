@@ -105,6 +105,11 @@ impl ImageSettings {
         Ok((container.image, has_test_commands))
     }
 
+    /// Identifies the image, if there is one.
+    pub fn image_id(&self, directory: &Path) -> Option<String> {
+        Some(self.open(directory).ok()??.image.id.clone())
+    }
+
     /// Identifies the image and the content of its bind mounts.
     pub fn fingerprint(&self, directory: &Path) -> Option<String> {
         Some(self.open(directory).ok()??.fingerprint())

@@ -42,6 +42,9 @@ pub fn tree(
         };
         let inode = match entry {
             Some(LowerEntry { inode, contents: Some((real, _)) }) => {
+                if matches!(volume.source, VolumeSource::Bind(_)) {
+                    crate::files_read::record(&real);
+                }
                 overlay::load(&real, inode.attributes)?
             }
             Some(entry) => entry.inode,

@@ -35,6 +35,8 @@ pub struct LowerFile {
     dentry: Dentry,
     pub number: InodeNumber,
     pub attributes: Attributes,
+    /// Otherwise it is a file of the image, which never changes.
+    pub is_bind_mounted: bool,
 }
 
 impl LowerEntry {
@@ -107,6 +109,7 @@ pub(super) fn lookup(
     };
     let number = mount.files().tree().number_to_install(&dentry);
     let attributes = inode.attributes;
+    let is_bind_mounted = directory.with(|it| matches!(it.lower(), Some(LowerDirectory::Real(_))));
     Some(Entry::Real(Rc::new(RealFile {
         path: path.to_string_lossy().into(),
         real_path,
@@ -114,7 +117,7 @@ pub(super) fn lookup(
         permissions: attributes.permissions,
         size,
         mtime: attributes.modified,
-        lower: Some(LowerFile { mount, dentry, number, attributes }),
+        lower: Some(LowerFile { mount, dentry, number, attributes, is_bind_mounted }),
     })))
 }
 
@@ -158,6 +161,9 @@ impl LowerFile {
         let is_lower = |directory: &Inode| directory.lower_for(&dentry.name).is_some();
         if !mount.files().tree().get(dentry.directory).is_some_and(is_lower) {
             return self.copy().ok_or(Errno::ENOENT);
+        }
+        if self.is_bind_mounted {
+            crate::files_read::record(real_path);
         }
         let number = mount.files().install(dentry, load(real_path, self.attributes)?);
         Ok(Handle::new(mount.node(number), Some(dentry.clone())))

@@ -48,7 +48,7 @@ pub struct RealFile {
 impl RealFile {
     /// Opens the file for reading, and records that the run depends on it.
     pub fn open(&self) -> std::io::Result<std::fs::File> {
-        if self.lower.is_none() {
+        if self.lower.as_ref().is_none_or(|it| it.is_bind_mounted) {
             crate::files_read::record(&self.real_path);
         }
         std::fs::File::open(&self.real_path)

@@ -1,7 +1,8 @@
 //! Finds and hashes the files of a scenario's external programs.
 //!
 //! Not covered: files that a program only opens at run time, such as libraries and imported
-//! modules, and some of the paths that are made of several variables.
+//! modules, and some of the paths that are made of several variables. Stored runs list those in
+//! [`crate::program_files`].
 
 use std::collections::BTreeSet;
 
@@ -79,6 +80,17 @@ fn command_hashes(variants: &[Params], other_lines: &[&str]) -> String {
     let projects =
         distinct(projects, |it| (it.project.0.clone(), it.copy_project, it.path.0.clone()));
     projects.iter().map(|it| project_hashes(&it.for_other_commands(), &lines)).collect()
+}
+
+/// Identifies the images of the nodes and the clients. Returns `None` if there are none.
+pub(crate) fn images_hash(scenario: &Scenario) -> Option<String> {
+    let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
+    let id = |params: Params| {
+        let directory = settings_in::<ProjectSettings>(&params).directory().unwrap_or_default();
+        settings_in::<ImageSettings>(&params).image_id(&directory)
+    };
+    let ids: BTreeSet<String> = all.filter(has_image).filter_map(id).collect();
+    (!ids.is_empty()).then(|| short_hash(String::from_iter(ids).as_bytes()))
 }
 
 /// Hashes each command's executable and the files that it is given. Returns `None` if the

@@ -34,6 +34,23 @@ pub fn open_sweep_directory(
     manifest: &SweepManifest,
     on_mismatch: OnResultsMismatch,
 ) -> Result<OpenedSweepDirectory, Error> {
+    open(dir, manifest, on_mismatch, ProgramFiles::first_changed)
+}
+
+/// Opens or creates the directory for a merge, which replaces the results of the same sweep.
+pub fn open_merge_directory(
+    dir: &Path,
+    manifest: &SweepManifest,
+) -> Result<OpenedSweepDirectory, Error> {
+    open(dir, manifest, OnResultsMismatch::Refuse, |_| None)
+}
+
+fn open(
+    dir: &Path,
+    manifest: &SweepManifest,
+    on_mismatch: OnResultsMismatch,
+    first_changed: fn(&ProgramFiles) -> Option<String>,
+) -> Result<OpenedSweepDirectory, Error> {
     let no_sweep_error = || Error::invalid_at(dir, "there is no sweep to resume");
     if on_mismatch == OnResultsMismatch::RequireExisting && !dir.is_dir() {
         return Err(no_sweep_error());
@@ -74,7 +91,7 @@ pub fn open_sweep_directory(
         return Err(Error::invalid_at(dir, why));
     }
     let changed_file =
-        (same_inputs && !bytes.is_empty()).then(|| program_files.first_changed()).flatten();
+        (same_inputs && !bytes.is_empty()).then(|| first_changed(&program_files)).flatten();
     if let Some(file) = &changed_file
         && on_mismatch != OnResultsMismatch::DiscardResults
     {

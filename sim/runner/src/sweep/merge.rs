@@ -19,7 +19,7 @@ use host::text::shell_quote;
 use seed::outcome::exit;
 
 use super::config::FailurePolicy;
-use super::directory::{self, parse_seed_result, read_sweep_without_lock};
+use super::directory::{self, OpenedSweepDirectory, parse_seed_result, read_sweep_without_lock};
 use super::envelope::SweepManifest;
 use super::other_build::BuildMismatch;
 use super::outcome::{MissingSweepPart, SweepResult};
@@ -27,7 +27,7 @@ use super::rerun;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
 use crate::error::{Error, worst_exit_code};
-use crate::result_store::{LinesBySeed, OnResultsMismatch};
+use crate::result_store::LinesBySeed;
 use crate::seeds::{SeedSet, Shard, parse_seed_range, parse_shard};
 use crate::session::Session;
 use crate::{costs, json, saved_plans};
@@ -68,9 +68,9 @@ pub fn merge_sweeps(
     let local_envelope = SweepManifest::new(&loaded, &union.seeds)?;
     let build_mismatch =
         check_build_and_scenario(session, &union.envelope, &local_envelope, &dirs[0])?;
-    let mut results_file =
-        directory::open_sweep_directory(out, &union.envelope, OnResultsMismatch::Refuse)?
-            .results_file;
+    let OpenedSweepDirectory { mut results_file, mut program_files, .. } =
+        directory::open_merge_directory(out, &union.envelope)?;
+    program_files.replace_with_union(dirs)?;
     results_file.replace_lines(&union.result_lines)?;
     let mut tally = policy.empty_tally(1, session.is_fix_scenario(&run_spec.scenario, scenario));
     for (seed, line) in &union.result_lines {
