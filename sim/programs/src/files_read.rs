@@ -29,7 +29,7 @@ pub(crate) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
     std::fs::read(path)
 }
 
-/// The files that have been read, apart from the first `count`. Those of images are left out.
+/// The files that have been read, apart from the first `count`. Those of images are not listed.
 pub fn files_read_after(count: usize) -> Vec<PathBuf> {
     FILES_READ.lock().unwrap_or_else(PoisonError::into_inner).in_order[count..].to_vec()
 }

@@ -1,7 +1,7 @@
 //! What the programs of stored runs depend on: the files that they have read, with a hash of each.
 //! A command line does not show them all: a script may start the server, which may import a module.
 //!
-//! Only the build that wrote `program_files.json` reads it, so its layout needs no format number.
+//! Only the build that wrote `program_files.json` relies on it, so its layout needs no format number.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

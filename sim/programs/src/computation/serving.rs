@@ -5,8 +5,8 @@ use std::cell::Cell;
 
 use crate::context::Context;
 
-/// A host that nobody contacts, such as the consumer of a queue, has started once it has received
-/// this many messages. Lookups and handshakes at the start are fewer.
+/// A host that no client contacts, such as the consumer of a queue, has started once it has
+/// received this many messages. Lookups and handshakes at the start are fewer.
 const MESSAGES_OF_STARTED_HOST: u32 = 64;
 /// A thread that others have woken this often since the start gets work from them.
 const WAKEUPS_OF_WORKER: u32 = 16;
