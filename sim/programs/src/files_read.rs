@@ -1,35 +1,108 @@
-//! The real files that the programs of this process have read: executables, libraries, imported
-//! modules, initial files and those of bind mounts. Stored results are stale once one changes.
+//! How the programs of this process have used the real file system: the files that they have read,
+//! the paths that they have looked up, and the directories that they have listed. Stored results
+//! are stale once one of those changes. The files of images are not recorded.
 //!
-//! Runs only add to the list, so nothing in it can reach another seed or a digest.
+//! Runs only add to the record, so nothing in it can reach another seed or a digest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-struct FilesRead {
-    all: BTreeSet<PathBuf>,
-    in_order: Vec<PathBuf>,
+/// The most missing names that are recorded for one directory. A program looks up each file that it
+/// creates, and may create any number with random names.
+const MISSING_NAMES_MAX: usize = 1_000;
+
+/// How a program has used a real path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileAccess {
+    /// It has read the file.
+    Read,
+    /// It has found the path, and may have used its metadata. A link is not followed.
+    Lookup,
+    /// It has looked for the path, which did not exist.
+    FailedLookup,
+    /// It has searched the user's `PATH` for the last component. The rest is the project.
+    Command,
+    /// It has listed the directory.
+    List,
+    /// The directory's entries were copied to its disk.
+    Copy,
 }
 
-static FILES_READ: Mutex<FilesRead> =
-    Mutex::new(FilesRead { all: BTreeSet::new(), in_order: Vec::new() });
+struct Record {
+    /// Strings compare faster than paths.
+    all: BTreeSet<(OsString, FileAccess)>,
+    in_order: Vec<(PathBuf, FileAccess)>,
+    missing_counts: BTreeMap<PathBuf, usize>,
+}
 
-pub(crate) fn record(path: &Path) {
-    let mut files = FILES_READ.lock().unwrap_or_else(PoisonError::into_inner);
-    if !files.all.contains(path) {
-        files.all.insert(path.into());
-        files.in_order.push(path.into());
+impl Record {
+    const fn new() -> Record {
+        Record { all: BTreeSet::new(), in_order: Vec::new(), missing_counts: BTreeMap::new() }
     }
+
+    fn add(&mut self, path: &Path, access: FileAccess) {
+        if self.all.insert((path.into(), access)) {
+            self.in_order.push((path.into(), access));
+        }
+    }
+
+    fn add_missing(&mut self, path: &Path) {
+        if self.all.contains(&(path.into(), FileAccess::FailedLookup)) {
+            return;
+        }
+        // Otherwise the lookup of the parent has failed too, and stands for all that is below it.
+        let Some(directory) = path.parent().filter(|it| it.is_dir()) else { return };
+        let count = self.missing_counts.entry(directory.into()).or_default();
+        if *count < MISSING_NAMES_MAX {
+            *count += 1;
+            self.add(path, FileAccess::FailedLookup);
+        } else {
+            self.add(directory, FileAccess::List);
+        }
+    }
+}
+
+fn lock() -> MutexGuard<'static, Record> {
+    static RECORD: Mutex<Record> = Mutex::new(Record::new());
+    RECORD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn record(path: &Path, access: FileAccess) {
+    lock().add(path, access);
+}
+
+pub(crate) fn record_lookup(path: &Path, exists: bool) {
+    if exists { lock().add(path, FileAccess::Lookup) } else { lock().add_missing(path) }
 }
 
 /// Reads a whole file, and records it.
 pub(crate) fn read(path: &Path) -> std::io::Result<Vec<u8>> {
-    record(path);
+    record(path, FileAccess::Read);
     std::fs::read(path)
 }
 
-/// The files that have been read, apart from the first `count`. Those of images are not listed.
-pub fn files_read_after(count: usize) -> Vec<PathBuf> {
-    FILES_READ.lock().unwrap_or_else(PoisonError::into_inner).in_order[count..].to_vec()
+/// The accesses so far, apart from the first `count`.
+pub fn file_accesses_after(count: usize) -> Vec<(PathBuf, FileAccess)> {
+    lock().in_order[count..].to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_with_random_names_do_not_grow_the_record_without_bound() {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let mut record = Record::new();
+        for number in 0..3 * MISSING_NAMES_MAX {
+            record.add_missing(&directory.join("local.conf"));
+            record.add_missing(&directory.join(format!("{number}.tmp")));
+            record.add_missing(&directory.join(format!("missing/{number}.tmp")));
+        }
+        assert_eq!(record.in_order.len(), MISSING_NAMES_MAX + 1);
+        assert_eq!(record.in_order[0], (directory.join("local.conf"), FileAccess::FailedLookup));
+        assert_eq!(record.in_order[MISSING_NAMES_MAX], (directory.into(), FileAccess::List));
+    }
 }

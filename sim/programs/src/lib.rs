@@ -102,8 +102,9 @@ pub use syscall::table::markdown as syscall_table;
 pub mod internal {
     pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 
-    pub use crate::files_read::files_read_after;
-    pub use crate::launch::{ClientSettings, ImageSettings};
+    pub use crate::files_read::{FileAccess, file_accesses_after};
+    pub use crate::launch::search_path::find_user_command;
+    pub use crate::launch::{ClientSettings, ImageSettings, is_omitted};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
     pub use crate::tracer::preflight::check_machine;

@@ -6,10 +6,17 @@
 mod files;
 
 #[cfg(feature = "full")]
-pub(crate) use files::{external_programs_hash, images_hash, initial_files_contain};
+use files::file_accesses_after;
+#[cfg(feature = "full")]
+pub(crate) use files::{
+    external_programs_hash, find_user_command, images_hash, initial_files_contain,
+    is_hidden_from_programs,
+};
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
+
+use crate::program_files::FileAccesses;
 
 /// The command lines that start a node or a client with these `params`.
 fn commands(params: &Params) -> impl Iterator<Item = &str> {
@@ -51,19 +58,16 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
-/// A position in the list of the files that programs have read in this process.
+/// A position in the list of the accesses that programs have made to real files in this process.
 #[derive(Default)]
 pub(crate) struct FilesReadCursor(usize);
 
 impl FilesReadCursor {
-    /// The files that this cursor has not returned yet.
-    pub(crate) fn take_new(&mut self) -> Vec<String> {
-        #[cfg(feature = "full")]
-        let paths = programs::internal::files_read_after(self.0);
-        #[cfg(not(feature = "full"))]
-        let paths = Vec::<std::path::PathBuf>::new();
-        self.0 += paths.len();
-        paths.iter().map(|path| path.display().to_string()).collect()
+    /// The accesses that this cursor has not returned yet.
+    pub(crate) fn take_new(&mut self) -> FileAccesses {
+        let accesses = file_accesses_after(self.0);
+        self.0 += accesses.len();
+        accesses
     }
 }
 
@@ -80,5 +84,20 @@ pub(crate) fn images_hash(_: &Scenario) -> Option<String> {
 
 #[cfg(not(feature = "full"))]
 pub(crate) fn initial_files_contain(_: &Scenario, _: &str) -> bool {
+    false
+}
+
+#[cfg(not(feature = "full"))]
+fn file_accesses_after(_: usize) -> FileAccesses {
+    Vec::new()
+}
+
+#[cfg(not(feature = "full"))]
+pub(crate) fn find_user_command(_: &std::path::Path) -> Option<std::path::PathBuf> {
+    None
+}
+
+#[cfg(not(feature = "full"))]
+pub(crate) fn is_hidden_from_programs(_: &std::path::Path) -> bool {
     false
 }

@@ -1,57 +1,89 @@
-//! What the programs of stored runs depend on: the files that they have read, with a hash of each.
-//! A command line does not show them all: a script may start the server, which may import a module.
+//! What the programs of stored runs depend on: the real paths that they have accessed, with the state
+//! of each. A command line does not show them all: a script may start the server, which may import
+//! a module, or look for a configuration file that does not exist yet.
 //!
 //! Only the build that wrote `program_files.json` relies on it, so its layout needs no format number.
 
-use std::collections::BTreeMap;
+mod listing;
+mod state;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use listing::{Listing, Role};
 use serde::{Deserialize, Serialize};
+pub use state::Access;
+use state::State;
 
 use crate::error::Error;
+use crate::external_programs::is_hidden_from_programs;
 use crate::files::write_atomically;
-use crate::hash::file_hash;
 use crate::json;
 use crate::result_store::read_if_exists;
 
 /// The hash of each cell's images, by the hash of the cell. A sweep has it in its envelope.
 pub(crate) type ImagesByCell = BTreeMap<String, String>;
 
+/// Real paths, and how the programs of a run have used them.
+pub type FileAccesses = Vec<(String, Access)>;
+
 /// Installing any library rewrites this index. The libraries that it leads to are listed themselves.
 const LOADER_CACHE: &str = "/etc/ld.so.cache";
 
 pub(crate) struct ProgramFiles {
     path: PathBuf,
-    hashes: Hashes,
+    /// The results directory, without links. A project may contain it.
+    results: PathBuf,
+    stored: Stored,
     opened_at: SystemTime,
 }
 
 #[derive(Default, Serialize, Deserialize)]
-struct Hashes {
+struct Stored {
     working_directory: String,
-    /// A file whose contents are not known has no hash.
-    files: BTreeMap<String, Option<String>>,
+    files: BTreeMap<Access, BTreeMap<String, State>>,
     cells: ImagesByCell,
 }
 
-impl Hashes {
+impl Stored {
+    fn entries(&self) -> impl Iterator<Item = (&Path, Access, &State)> {
+        self.files.iter().flat_map(|(access, states)| {
+            states.iter().map(|(path, state)| (Path::new(path), *access, state))
+        })
+    }
+
     /// CI may resume in another checkout, whose files then stand for those of the first. A
     /// directory that has none of them unchanged, and lacks some, is no checkout.
-    fn move_to(self, working_directory: &Path) -> Hashes {
-        let moved = |path: &str| {
-            let relative = Path::new(path).strip_prefix(&self.working_directory).ok()?;
-            Some(working_directory.join(relative).display().to_string())
+    fn move_to(&mut self, working_directory: &Path) {
+        let old =
+            std::mem::replace(&mut self.working_directory, working_directory.display().to_string());
+        let moved = |path: &Path| {
+            let relative = path.strip_prefix(&old).ok()?;
+            Some(working_directory.iter().chain(relative).collect::<PathBuf>())
         };
-        let candidates = || self.files.iter().filter_map(|(path, it)| Some((moved(path)?, it)));
-        let is_checkout = candidates().all(|(path, _)| Path::new(&path).exists())
-            || candidates().any(|(path, hash)| hash.is_some() && hash_of(&path) == *hash);
-        let rebase = |(path, hash): (String, Option<String>)| {
-            (moved(&path).filter(|_| is_checkout).unwrap_or(path), hash)
+        let candidates = || {
+            let read = self.entries().filter(|(_, access, _)| *access == Access::Read);
+            read.filter_map(|(path, _, state)| Some((moved(path)?, state)))
         };
-        let files = self.files.into_iter().map(rebase).collect();
-        let working_directory = working_directory.display().to_string();
-        Hashes { working_directory, files, cells: self.cells }
+        let is_checkout = candidates().all(|(path, _)| path.exists())
+            || candidates().any(|(path, state)| {
+                *state != State::Absent && State::now(&path, Access::Read) == *state
+            });
+        if !is_checkout {
+            return;
+        }
+        let rebase =
+            |path: String| moved(path.as_ref()).map_or(path, |it| it.display().to_string());
+        for states in self.files.values_mut() {
+            let entries = std::mem::take(states).into_iter().map(|(path, state)| match state {
+                State::LeadsTo(target) => (rebase(path), State::LeadsTo(rebase(target))),
+                state => (rebase(path), state),
+            });
+            states.extend(entries);
+        }
     }
 }
 
@@ -59,70 +91,116 @@ impl ProgramFiles {
     /// Reads the list in the results directory `dir`. Runs without programs have none.
     pub(crate) fn read(dir: &Path) -> Result<ProgramFiles, Error> {
         let path = dir.join("program_files.json");
-        let hashes = read_if_exists(&path)?.map(|bytes| {
+        let stored = read_if_exists(&path)?.map(|bytes| {
             // A damaged list vouches for nothing, so it counts as a file that has changed.
-            let files = [(path.display().to_string(), None)].into();
-            serde_json::from_slice(&bytes).unwrap_or(Hashes { files, ..Hashes::default() })
+            let files = [(Access::Lookup, [(path.display().to_string(), State::Unknown)].into())];
+            serde_json::from_slice(&bytes)
+                .unwrap_or(Stored { files: files.into(), ..Stored::default() })
         });
-        let working_directory = std::env::current_dir().unwrap_or_default();
-        let hashes = hashes.unwrap_or_default().move_to(&working_directory);
-        Ok(ProgramFiles { path, hashes, opened_at: SystemTime::now() })
+        let mut stored = stored.unwrap_or_default();
+        stored.move_to(&std::env::current_dir().unwrap_or_default());
+        let results = dir.canonicalize().unwrap_or_else(|_| dir.into());
+        Ok(ProgramFiles { path, results, stored, opened_at: SystemTime::now() })
     }
 
-    /// A file that differs from what the stored runs have read.
+    /// A file that differs from what the stored runs have seen.
     pub(crate) fn first_changed(&self) -> Option<String> {
-        let changed = self.hashes.files.iter().find(|(path, hash)| hash_of(path) != **hash);
-        changed.map(|(path, _)| path.clone())
+        let mut files = self.stored.entries().filter(|(.., it)| !matches!(it, State::Names(_)));
+        let changed = files.find(|(path, access, state)| State::now(path, *access) != **state);
+        let changed = changed.map(|(path, ..)| path.to_path_buf());
+        changed
+            .or_else(|| self.changed_entries(Role::Input).next())
+            .map(|it| it.display().to_string())
+    }
+
+    /// A diagnostic about the changes in listed directories despite which the runs are reused.
+    pub(crate) fn format_assumption(&self) -> Option<String> {
+        let entries: BTreeSet<PathBuf> = self.changed_entries(Role::Unclear).collect();
+        let others = match entries.len() {
+            0 | 1 => String::new(),
+            count => format!(" and {} more", count - 1),
+        };
+        Some(format!(
+            "assuming that the stored runs do not depend on {}{others}, added to or removed from a \
+             directory that the programs list\n",
+            entries.first()?.display()
+        ))
+    }
+
+    /// The entries with this `role` that listed directories have gained or lost.
+    fn changed_entries(&self, role: Role) -> impl Iterator<Item = PathBuf> {
+        let mut extensions_read = BTreeMap::<&Path, BTreeSet<_>>::new();
+        for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == Access::Read) {
+            let directory = path.parent().unwrap_or(path);
+            extensions_read.entry(directory).or_default().extend(path.extension());
+        }
+        self.stored.entries().flat_map(move |(directory, access, state)| {
+            let State::Names(before) = state else { return Vec::new() };
+            let listing = Listing {
+                extensions_read: extensions_read.get(directory).cloned().unwrap_or_default(),
+                has_working_directory: self.is_at_or_above_working_directory(directory),
+                is_copied: access == Access::Copy,
+            };
+            let now = state::names_in(directory, |_| true);
+            let changed = before.symmetric_difference(&now).map(|name| directory.join(name));
+            changed
+                .filter(|it| !self.results.starts_with(it) && !is_hidden_from_programs(it))
+                .filter(|it| listing.role_of(it) == role)
+                .collect()
+        })
+    }
+
+    fn is_at_or_above_working_directory(&self, path: &Path) -> bool {
+        Path::new(&self.stored.working_directory).starts_with(path)
     }
 
     /// Whether any of `cells` has been run with another image.
     pub(crate) fn has_changed_cell(&self, cells: &ImagesByCell) -> bool {
-        cells.iter().any(|(cell, hash)| self.hashes.cells.get(cell).is_some_and(|it| it != hash))
+        cells.iter().any(|(cell, hash)| self.stored.cells.get(cell).is_some_and(|it| it != hash))
     }
 
     pub(crate) fn add_cells(&mut self, cells: ImagesByCell) -> Result<(), Error> {
         assert!(!self.has_changed_cell(&cells), "the stale runs are dropped first");
-        let count = self.hashes.cells.len();
-        self.hashes.cells.extend(cells);
-        if self.hashes.cells.len() == count { Ok(()) } else { self.write() }
+        let count = self.stored.cells.len();
+        self.stored.cells.extend(cells);
+        if self.stored.cells.len() == count { Ok(()) } else { self.write() }
     }
 
-    /// Adds files. One that is already listed keeps its hash, which the earlier runs depend on.
-    pub(crate) fn add(&mut self, paths: Vec<String>) -> Result<(), Error> {
-        if paths.is_empty() {
-            return Ok(());
-        }
-        let count = self.hashes.files.len();
-        // A copied project may contain the results themselves.
-        let dir = self.path.parent().and_then(|dir| dir.canonicalize().ok());
-        let is_result =
-            |path: &String| dir.as_ref().is_some_and(|dir| Path::new(path).starts_with(dir));
-        for path in paths.into_iter().filter(|path| path != LOADER_CACHE && !is_result(path)) {
-            self.hashes.files.entry(path).or_insert_with_key(|path| {
-                // A file that was edited meanwhile may not be the one that the run has read.
-                let hash = hash_of(path);
-                let modified = std::fs::metadata(path).and_then(|it| it.modified());
-                let since_opening = self.opened_at..SystemTime::now();
-                hash.filter(|_| !modified.is_ok_and(|at| since_opening.contains(&at)))
+    /// Adds accesses. One that is already listed keeps its state, which the earlier runs depend on.
+    pub(crate) fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
+        let mut has_grown = false;
+        for (name, access) in accesses {
+            let path = Path::new(&name);
+            // These directories exist in any case, and have other names for another checkout.
+            let is_on_the_way = access == Access::Lookup
+                && (self.is_at_or_above_working_directory(path) || self.results.starts_with(path));
+            if is_on_the_way || name == LOADER_CACHE || path.starts_with(&self.results) {
+                continue;
+            }
+            self.stored.files.entry(access).or_default().entry(name).or_insert_with_key(|name| {
+                has_grown = true;
+                State::seen_since(name.as_ref(), access, self.opened_at)
             });
         }
-        if self.hashes.files.len() == count { Ok(()) } else { self.write() }
+        if has_grown { self.write() } else { Ok(()) }
     }
 
-    /// Replaces the files by those of the sweeps in `dirs`. One in which they differ has no hash.
+    /// Replaces the files by those of the sweeps in `dirs`.
     pub(crate) fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
         self.clear()?;
         for dir in dirs {
-            for (path, hash) in ProgramFiles::read(dir)?.hashes.files {
-                let known = self.hashes.files.entry(path).or_insert_with(|| hash.clone());
-                known.take_if(|it| Some(&*it) != hash.as_ref());
+            for (access, states) in ProgramFiles::read(dir)?.stored.files {
+                let known = self.stored.files.entry(access).or_default();
+                for (path, state) in states {
+                    known.entry(path).and_modify(|it| it.merge(&state)).or_insert(state);
+                }
             }
         }
-        if self.hashes.files.is_empty() { Ok(()) } else { self.write() }
+        if self.stored.files.is_empty() { Ok(()) } else { self.write() }
     }
 
     pub(crate) fn clear(&mut self) -> Result<(), Error> {
-        if !std::mem::take(&mut self.hashes.cells).is_empty() {
+        if !std::mem::take(&mut self.stored.cells).is_empty() {
             self.write()?;
         }
         self.clear_files()
@@ -130,14 +208,10 @@ impl ProgramFiles {
 
     /// Forgets the files, but not the cells, whose runs are about to be repeated.
     pub(crate) fn clear_files(&mut self) -> Result<(), Error> {
-        if std::mem::take(&mut self.hashes.files).is_empty() { Ok(()) } else { self.write() }
+        if std::mem::take(&mut self.stored.files).is_empty() { Ok(()) } else { self.write() }
     }
 
     fn write(&self) -> Result<(), Error> {
-        write_atomically(&self.path, &json::to_json_line(&self.hashes))
+        write_atomically(&self.path, &json::to_json_line(&self.stored))
     }
-}
-
-fn hash_of(path: &str) -> Option<String> {
-    file_hash(Path::new(path)).ok()
 }

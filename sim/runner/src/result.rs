@@ -76,10 +76,10 @@ pub struct SeedResult {
     /// The text of the run's costs file, on its way from a worker to the sweep. It is not stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) measured_costs: Option<String>,
-    /// The files that its programs have read, unless its worker has already reported them. They are
+    /// The files that its programs have used, unless its worker has already reported them. They are
     /// stored apart from the results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) files_read: Vec<String>,
+    pub(crate) files_read: crate::program_files::FileAccesses,
 }
 
 /// The evidence and bookkeeping of a seed that ran.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use filesystem::{FileType, Inode, Timestamp};
 
 use super::Project;
+use crate::files_read::{self, FileAccess};
 
 /// Directories that differ between checkouts, and that servers do not need.
 const OMITTED: &[&str] = &[".git", ".hg", ".jj", "__pycache__"];
@@ -66,7 +67,7 @@ impl Source {
                 let named = |error: io::Error| {
                     io::Error::other(format!("cannot copy {}: {error}", path.display()))
                 };
-                Inode::file(crate::files_read::read(path).map_err(named)?, *permissions, now)
+                Inode::file(files_read::read(path).map_err(named)?, *permissions, now)
             }
             Source::Directory(permissions) => Inode::new(FileType::Directory, *permissions, now),
             Source::LinkTo(path) => match path.to_str() {
@@ -91,6 +92,7 @@ pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, S
     let mut directories = vec![root.to_path_buf()];
     while let Some(directory) = directories.pop() {
         let failed = |error: io::Error| format!("cannot copy {}: {error}", directory.display());
+        files_read::record(&directory, FileAccess::Copy);
         let listing = std::fs::read_dir(&directory).map_err(failed)?;
         let mut paths = listing
             .map(|entry| Ok(entry?.path()))

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use filesystem::{FileType, Inode, Timestamp, Tree};
 
+use crate::files_read::{self, FileAccess};
+
 /// A path on the real machine, and a path on the simulated disk.
 pub type FileMapping = (PathBuf, String);
 
@@ -118,15 +120,17 @@ impl TreeCopy<'_> {
         let owner_bits = if metadata.is_dir() { 0o700 } else { 0o600 };
         let permissions = portable_permissions(metadata.mode()) | owner_bits;
         if metadata.is_symlink() {
+            files_read::record(source, FileAccess::Lookup);
             return self.add_link(source, path);
         }
         if metadata.is_file() {
-            let data = crate::files_read::read(source)?;
+            let data = files_read::read(source)?;
             // A script is executable even if its source is not.
             let execute_bits = if is_program(&data) { (permissions & 0o444) >> 2 } else { 0 };
             self.files.push((path, Inode::file(data, permissions | execute_bits, self.now)));
         } else if metadata.is_dir() {
             self.files.push((path.clone(), Inode::new(FileType::Directory, permissions, self.now)));
+            files_read::record(source, FileAccess::Copy);
             let entries = std::fs::read_dir(source)?.map(|entry| Ok(entry?.file_name()));
             self.ancestors.push(source.into());
             for name in entries.collect::<io::Result<BTreeSet<_>>>()? {

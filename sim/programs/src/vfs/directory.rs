@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::path::{Entry, Place};
+use super::path::{Entry, Place, Purpose};
 use super::real::inode_number;
 use super::{Handle, Metadata, Node, WriteErrors, overlay, procfs};
 use crate::abi::structs::DirentHeader;
@@ -172,7 +172,9 @@ fn names_in(ctx: &Context, directory: &Place) -> BTreeSet<OsString> {
 fn list(ctx: &Context, directory: &Place) -> Vec<DirectoryEntry> {
     let names = names_in(ctx, directory);
     let dots = [(".".into(), directory.clone()), ("..".into(), directory.parent(ctx))];
-    let children = names.into_iter().map(|name| (name.clone(), directory.child(ctx, &name)));
+    let children = names
+        .into_iter()
+        .map(|name| (name.clone(), directory.child_for(ctx, &name, Purpose::Listing)));
     let entry = |(name, place): (OsString, Place)| {
         let metadata = Metadata::of(ctx, &place).ok()?;
         // Source: `IFTODT` in dirent.h.

@@ -9,6 +9,8 @@ use filesystem::{FileType, Inode, ROOT, Timestamp, Tree};
 
 use super::PROJECT_MTIME;
 use super::overlay::{self, LowerEntry};
+use super::path::Purpose;
+use crate::files_read::{self, FileAccess};
 use crate::launch::{Container, Launch, VolumeSource};
 
 /// The file system that is mounted at `point`: the disk for `/`, and otherwise a tmpfs.
@@ -43,7 +45,7 @@ pub fn tree(
         let inode = match entry {
             Some(LowerEntry { inode, contents: Some((real, _)) }) => {
                 if matches!(volume.source, VolumeSource::Bind(_)) {
-                    crate::files_read::record(&real);
+                    files_read::record(&real, FileAccess::Read);
                 }
                 overlay::load(&real, inode.attributes)?
             }
@@ -119,7 +121,12 @@ impl<'a> Builder<'a> {
                 Component::Normal(name) => {
                     let parent = self.tree.install(&resolved, directory(0o755));
                     resolved.push(name);
-                    let lower = LowerEntry::find(self.container, &self.tree[parent], name);
+                    let lower = LowerEntry::find(
+                        self.container,
+                        &self.tree[parent],
+                        name,
+                        Purpose::Resolution,
+                    );
                     if let Some(LowerEntry { inode, contents: None }) = lower {
                         self.tree.install(&resolved, inode);
                     }

@@ -14,10 +14,11 @@ use std::rc::Rc;
 use filesystem::{Attributes, Dentry, FileType, Inode, InodeNumber, LowerDirectory, Timestamp};
 use images::{NodeId, NodeKind};
 
-use super::path::Entry;
+use super::path::{Entry, Purpose};
 use super::real::RealFile;
 use super::{Handle, Mount, Node, PROJECT_MTIME, RealKind};
 use crate::abi::{Errno, SysResult};
+use crate::files_read::{self, FileAccess};
 use crate::launch::files::portable_permissions;
 use crate::launch::{Container, is_omitted};
 
@@ -77,11 +78,23 @@ impl LowerEntry {
     }
 
     /// Finds an entry that shows through `directory`.
-    pub fn find(container: &Container, directory: &Inode, name: &OsStr) -> Option<LowerEntry> {
+    pub fn find(
+        container: &Container,
+        directory: &Inode,
+        name: &OsStr,
+        purpose: Purpose,
+    ) -> Option<LowerEntry> {
         match directory.lower_for(name)? {
             // Such files would give a seed another result in another checkout, or after a sweep.
             LowerDirectory::Real(path) if is_omitted(path, &path.join(name)) => None,
-            LowerDirectory::Real(path) => LowerEntry::of_real(container, path.join(name)),
+            LowerDirectory::Real(path) => {
+                let path = path.join(name);
+                let entry = LowerEntry::of_real(container, path.clone());
+                if purpose == Purpose::Resolution {
+                    files_read::record_lookup(&path, entry.is_some());
+                }
+                entry
+            }
             LowerDirectory::Image(id) => {
                 let NodeKind::Directory(entries) = &container.image.node(*id).kind else {
                     return None;
@@ -98,9 +111,10 @@ pub(super) fn lookup(
     directory: &Node,
     name: &OsStr,
     path: &Path,
+    purpose: Purpose,
 ) -> Option<Entry> {
     let LowerEntry { inode, contents } =
-        directory.with(|it| LowerEntry::find(container, it, name))?;
+        directory.with(|it| LowerEntry::find(container, it, name, purpose))?;
     let mount = directory.mount.clone();
     let dentry = Dentry::new(directory.number, name);
     let Some((real_path, size)) = contents else {
@@ -124,12 +138,11 @@ pub(super) fn lookup(
 /// The names that show through `directory`.
 pub(super) fn names(container: &Container, directory: &Inode) -> Vec<OsString> {
     let mut names: Vec<OsString> = match directory.lower() {
-        Some(LowerDirectory::Real(path)) => std::fs::read_dir(path)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.file_name())
-            .collect(),
+        Some(LowerDirectory::Real(path)) => {
+            files_read::record(path, FileAccess::List);
+            let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+            entries.map(|it| it.file_name()).collect()
+        }
         Some(LowerDirectory::Image(id))
             if let NodeKind::Directory(entries) = &container.image.node(*id).kind =>
         {
@@ -137,7 +150,7 @@ pub(super) fn names(container: &Container, directory: &Inode) -> Vec<OsString> {
         }
         _ => Vec::new(),
     };
-    names.retain(|name| LowerEntry::find(container, directory, name).is_some());
+    names.retain(|name| LowerEntry::find(container, directory, name, Purpose::Listing).is_some());
     names
 }
 
@@ -163,7 +176,7 @@ impl LowerFile {
             return self.copy().ok_or(Errno::ENOENT);
         }
         if self.is_bind_mounted {
-            crate::files_read::record(real_path);
+            files_read::record(real_path, FileAccess::Read);
         }
         let number = mount.files().install(dentry, load(real_path, self.attributes)?);
         Ok(Handle::new(mount.node(number), Some(dentry.clone())))

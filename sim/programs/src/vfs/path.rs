@@ -70,6 +70,15 @@ impl Entry {
     }
 }
 
+/// Why a name is looked up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The program has asked for the name, so stored runs depend on the real file.
+    Resolution,
+    /// The name is one of a directory's. The real file may be any, such as the sweep's own log.
+    Listing,
+}
+
 /// The result of a resolution.
 #[derive(Clone)]
 pub struct Place {
@@ -91,6 +100,10 @@ impl Place {
 
     /// Looks up a name in this directory.
     pub fn child(&self, ctx: &Context, name: &OsStr) -> Place {
+        self.child_for(ctx, name, Purpose::Resolution)
+    }
+
+    pub(super) fn child_for(&self, ctx: &Context, name: &OsStr, purpose: Purpose) -> Place {
         let vfs = &ctx.machine.vfs;
         let path = self.path.join(name);
         let tmpfs = vfs.tmpfs_at(&path).map(|mount| Handle::new(mount.root(), None));
@@ -107,13 +120,14 @@ impl Place {
                 let written = vfs.written_runtime_files.borrow().get(&path).cloned();
                 let generated =
                     written.map(Entry::Mounted).or_else(|| procfs::lookup(ctx, path.to_str()?));
-                return generated
-                    .or_else(|| overlay::lookup(container, self.entry.node()?, name, &path));
+                return generated.or_else(|| {
+                    overlay::lookup(container, self.entry.node()?, name, &path, purpose)
+                });
             }
             // A removed directory may have had the path of a real one.
             let path =
                 path.to_str().filter(|_| self.entry.node().is_none_or(|it| it.link_count() > 0))?;
-            procfs::lookup(ctx, path).or_else(|| vfs.real.lookup(path).map(Entry::Real))
+            procfs::lookup(ctx, path).or_else(|| vfs.real.lookup(path, purpose).map(Entry::Real))
         };
         let entry = tmpfs.or_else(mounted).map(Entry::Mounted).or_else(below);
         let entry = entry.or_else(|| self.adopt_package_directory(ctx, name).map(Entry::Mounted));

@@ -14,6 +14,8 @@ use std::rc::Rc;
 use filesystem::Timestamp;
 
 use super::overlay::LowerFile;
+use super::path::Purpose;
+use crate::files_read::{self, FileAccess};
 use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_of};
 use crate::launch::{PROJECT_MOUNT, Project};
 
@@ -49,7 +51,7 @@ impl RealFile {
     /// Opens the file for reading, and records that the run depends on it.
     pub fn open(&self) -> std::io::Result<std::fs::File> {
         if self.lower.as_ref().is_none_or(|it| it.is_bind_mounted) {
-            crate::files_read::record(&self.real_path);
+            files_read::record(&self.real_path, FileAccess::Read);
         }
         std::fs::File::open(&self.real_path)
     }
@@ -68,7 +70,13 @@ pub struct RealFiles {
     pub project: Project,
     /// The real directories that are visible although they are below a hidden one.
     shown: RefCell<Vec<String>>,
-    cache: RefCell<BTreeMap<String, Option<Rc<RealFile>>>>,
+    cache: RefCell<BTreeMap<String, CachedLookup>>,
+}
+
+struct CachedLookup {
+    file: Option<Rc<RealFile>>,
+    /// Whether [`files_read`] has the lookup.
+    is_recorded: bool,
 }
 
 impl RealFiles {
@@ -78,11 +86,12 @@ impl RealFiles {
     }
 
     /// Looks up a resolved path, without following a link at its end.
-    pub fn lookup(&self, path: &str) -> Option<Rc<RealFile>> {
-        if let Some(cached) = self.cache.borrow().get(path) {
-            return cached.clone();
+    pub(super) fn lookup(&self, path: &str, purpose: Purpose) -> Option<Rc<RealFile>> {
+        if let Some(cached) = self.cache.borrow_mut().get_mut(path) {
+            self.record_lookup(path, purpose, cached);
+            return cached.file.clone();
         }
-        let file = match path.strip_prefix(USER_COMMANDS).and_then(|rest| rest.strip_prefix('/')) {
+        let file = match user_command_name(path) {
             Some(name) => self.user_command(path, name),
             None if self.project.root() == Some(path) && path != PROJECT_MOUNT => {
                 Some(link(path, PROJECT_MOUNT.into()))
@@ -92,8 +101,23 @@ impl RealFiles {
             None => return self.lookup_on_the_way_to_shown(path),
         };
         let file = file.map(Rc::new);
-        self.cache.borrow_mut().insert(path.to_string(), file.clone());
+        let mut cached = CachedLookup { file: file.clone(), is_recorded: false };
+        self.record_lookup(path, purpose, &mut cached);
+        self.cache.borrow_mut().insert(path.to_string(), cached);
         file
+    }
+
+    fn record_lookup(&self, path: &str, purpose: Purpose, lookup: &mut CachedLookup) {
+        if purpose == Purpose::Listing || std::mem::replace(&mut lookup.is_recorded, true) {
+            return;
+        }
+        match user_command_name(path) {
+            Some(name) if name.contains('/') => {}
+            Some(name) => {
+                files_read::record(&self.project.directory.join(name), FileAccess::Command);
+            }
+            None => files_read::record_lookup(&self.project.to_real(path), lookup.file.is_some()),
+        }
     }
 
     fn is_shown(&self, path: &str) -> bool {
@@ -198,7 +222,12 @@ impl RealFiles {
 
     /// The names in a real directory. Some may be hidden.
     pub fn list(&self, path: &str) -> Vec<String> {
-        let entries = std::fs::read_dir(self.project.to_real(path)).into_iter().flatten().flatten();
+        let real_path = self.project.to_real(path);
+        let entries = std::fs::read_dir(&real_path).ok();
+        if entries.is_some() && self.is_visible(path) {
+            files_read::record(&real_path, FileAccess::List);
+        }
+        let entries = entries.into_iter().flatten().flatten();
         let mount =
             (path == "/" && self.project.root().is_some()).then(|| PROJECT_MOUNT[1..].to_string());
         entries.filter_map(|entry| entry.file_name().into_string().ok()).chain(mount).collect()
@@ -220,12 +249,16 @@ impl RealFiles {
     /// The path by which a script that was executed as `path` knows itself. Scripts look for files
     /// beside themselves, so one of the user's commands gets its own path.
     pub fn script_path(&self, path: &str) -> String {
-        let command = is_at_or_below(path, USER_COMMANDS).then(|| self.lookup(path)).flatten();
+        let command = user_command_name(path).and_then(|_| self.lookup(path, Purpose::Resolution));
         match command.as_ref().map(|command| &command.kind) {
             Some(RealKind::Link(target)) => target.clone(),
             _ => path.to_string(),
         }
     }
+}
+
+fn user_command_name(path: &str) -> Option<&str> {
+    path.strip_prefix(USER_COMMANDS)?.strip_prefix('/')
 }
 
 pub(super) fn is_at_or_below(path: &str, directory: &str) -> bool {

@@ -5,9 +5,10 @@
 //! [`crate::program_files`].
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use host::settings::Settings;
-use programs::internal::{ClientSettings, ImageSettings};
+use programs::internal::{ClientSettings, FileAccess, ImageSettings};
 use programs::{NodeSettings, ProjectSettings};
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
@@ -15,6 +16,7 @@ use seed::scenario::Scenario;
 
 use super::{commands, has_command, has_external_programs, has_image};
 use crate::hash::short_hash;
+use crate::program_files::{Access, FileAccesses};
 
 /// The part of a node's or a workload's `params` that `S` describes.
 fn settings_in<S: Settings>(params: &Params) -> S {
@@ -112,4 +114,28 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
         hashes.extend(settings_in::<ImageSettings>(&params).fingerprint(&directory));
     }
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
+}
+
+/// The accesses of this process's programs to real files, apart from the first `count`.
+pub(super) fn file_accesses_after(count: usize) -> FileAccesses {
+    let convert = |access| match access {
+        FileAccess::Read => Access::Read,
+        FileAccess::Lookup => Access::Lookup,
+        FileAccess::FailedLookup => Access::FailedLookup,
+        FileAccess::Command => Access::Command,
+        FileAccess::List => Access::List,
+        FileAccess::Copy => Access::Copy,
+    };
+    let accesses = programs::internal::file_accesses_after(count).into_iter();
+    accesses.map(|(path, access)| (path.display().to_string(), convert(access))).collect()
+}
+
+/// The executable that the user's `PATH` has for the `path` of an [`Access::Command`].
+pub(crate) fn find_user_command(path: &Path) -> Option<PathBuf> {
+    programs::internal::find_user_command(path.file_name()?.to_str()?, path.parent()?)
+}
+
+/// Whether copies and bind mounts omit `path`, such as the results of another sweep.
+pub(crate) fn is_hidden_from_programs(path: &Path) -> bool {
+    path.parent().is_some_and(|directory| programs::internal::is_omitted(directory, path))
 }

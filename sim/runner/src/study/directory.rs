@@ -55,10 +55,13 @@ pub struct OpenedStudyStore {
 }
 
 impl OpenedStudyStore {
-    /// Tells the user of any corrupt lines or stale runs, and returns the store.
+    /// Tells the user of any corrupt lines and runs that may be stale, and returns the store.
     pub fn report_dropped_runs(self, session: &Session) -> StudyStore {
         if let Some(file) = &self.changed_file {
             session.emit_diagnostic(&format!("{file} has changed; all seeds will run again\n"));
+        }
+        if let Some(note) = self.store.program_files.format_assumption() {
+            session.emit_diagnostic(&note);
         }
         if self.corrupt_lines > 0 {
             let path = self.store.results_file.path.display();

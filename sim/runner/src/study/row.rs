@@ -58,10 +58,10 @@ pub struct StudyRunRow {
     /// The file with the measured costs of a run that did not pass, which its replay needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub costs_file: Option<PathBuf>,
-    /// The files that its programs have read, unless its worker has already reported them. They are
+    /// The files that its programs have used, unless its worker has already reported them. They are
     /// stored apart from the rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub files_read: Vec<String>,
+    pub files_read: crate::program_files::FileAccesses,
 }
 
 /// What stands for a check in the violations of `check.bounds`.

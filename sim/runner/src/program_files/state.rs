@@ -1,0 +1,125 @@
+//! What a program sees when it accesses a real path, reduced to what two checkouts have in common.
+
+use std::collections::BTreeSet;
+use std::fs::Metadata;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use crate::external_programs::find_user_command;
+use crate::hash::file_hash;
+
+/// A file that was only looked up is hashed up to this size. Python only looks up the source of a
+/// compiled module, but a program may also look up large files that it never opens.
+const LOOKUP_HASH_BYTES_MAX: u64 = 1 << 20;
+
+/// The serializable form of `programs::internal::FileAccess`, which a build may be without.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Access {
+    Read,
+    Lookup,
+    FailedLookup,
+    Command,
+    List,
+    Copy,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    Absent,
+    Directory,
+    /// The target of a link, or the executable of a command.
+    LeadsTo(String),
+    File {
+        size: u64,
+        is_executable: bool,
+        hash: Option<String>,
+    },
+    Names(BTreeSet<String>),
+    /// The runs may have seen different states. No path is in this one.
+    Unknown,
+}
+
+impl State {
+    pub(super) fn now(path: &Path, access: Access) -> State {
+        let leads_to = |target: &Path| State::LeadsTo(target.display().to_string());
+        match access {
+            Access::List | Access::Copy => State::Names(names_in(path, |_| true)),
+            Access::Command => find_user_command(path).map_or(State::Absent, |it| leads_to(&it)),
+            Access::Read | Access::Lookup | Access::FailedLookup => match metadata(path, access) {
+                Some(it) if it.is_dir() => State::Directory,
+                Some(it) if it.is_symlink() => leads_to(&path.read_link().unwrap_or_default()),
+                Some(it) if it.is_file() => {
+                    let is_hashed = access == Access::Read || it.len() <= LOOKUP_HASH_BYTES_MAX;
+                    let hash = is_hashed.then(|| file_hash(path).ok()).flatten();
+                    State::File { size: it.len(), is_executable: it.mode() & 0o111 != 0, hash }
+                }
+                // Programs see no real devices, pipes or sockets.
+                _ => State::Absent,
+            },
+        }
+    }
+
+    /// The state that a run has seen at some time after `start`. The run reports its accesses when
+    /// it ends, so what has changed since `start` may not be what it saw.
+    pub(super) fn seen_since(path: &Path, access: Access, start: SystemTime) -> State {
+        if matches!(access, Access::List | Access::Copy) {
+            let period = start..SystemTime::now();
+            return State::Names(names_in(path, |entry| !is_born_in(entry, &period)));
+        }
+        // The times are read second, so that they cover a change during the hashing too.
+        let state = State::now(path, access);
+        let own = metadata(path, access);
+        let period = start..SystemTime::now();
+        let has_changed = match own {
+            _ if access == Access::Command => false,
+            // The other times of a directory change with its entries.
+            Some(it) if it.is_dir() => is_born_in(&it, &period),
+            Some(it) => is_changed_in(&it, &period),
+            None if access != Access::FailedLookup => {
+                let directory = path.parent().and_then(|it| it.metadata().ok());
+                directory.is_some_and(|it| is_changed_in(&it, &period))
+            }
+            None => false,
+        };
+        if has_changed { State::Unknown } else { state }
+    }
+
+    /// Makes this a state on which the runs that saw `other` can rely too.
+    pub(super) fn merge(&mut self, other: &State) {
+        match (self, other) {
+            (State::Names(own), State::Names(other)) => own.retain(|name| other.contains(name)),
+            (own, other) if own != other => *own = State::Unknown,
+            _ => {}
+        }
+    }
+}
+
+fn metadata(path: &Path, access: Access) -> Option<Metadata> {
+    if access == Access::Read { path.metadata().ok() } else { path.symlink_metadata().ok() }
+}
+
+pub(super) fn names_in(
+    directory: &Path,
+    is_wanted: impl Fn(&Metadata) -> bool,
+) -> BTreeSet<String> {
+    let entries = directory.read_dir().into_iter().flatten().flatten();
+    let wanted = entries.filter(|entry| entry.metadata().is_ok_and(|it| is_wanted(&it)));
+    wanted.map(|entry| entry.file_name().to_string_lossy().into()).collect()
+}
+
+fn is_born_in(metadata: &Metadata, period: &Range<SystemTime>) -> bool {
+    metadata.created().is_ok_and(|at| period.contains(&at))
+}
+
+/// Uses ctime, because `mv`, `cp -p` and package managers preserve an older mtime.
+fn is_changed_in(metadata: &Metadata, period: &Range<SystemTime>) -> bool {
+    let since_epoch = Duration::from_secs(metadata.ctime().unsigned_abs())
+        + Duration::from_nanos(metadata.ctime_nsec().unsigned_abs());
+    period.contains(&(SystemTime::UNIX_EPOCH + since_epoch))
+}

@@ -1,0 +1,122 @@
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::time::Duration;
+
+use super::*;
+
+/// A project with a results directory, which is removed at the end.
+struct Project(PathBuf);
+
+impl Project {
+    fn new(name: &str, files: &[&str]) -> Project {
+        let name = format!("wavetank-program-files-{name}-{}", std::process::id());
+        let root = std::env::temp_dir().canonicalize().unwrap().join(name);
+        fs::create_dir_all(root.join("out/kept")).unwrap();
+        let project = Project(root);
+        for name in files {
+            project.write(name, "old");
+        }
+        project
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+
+    fn open(&self) -> ProgramFiles {
+        ProgramFiles::read(&self.0.join("out/kept")).unwrap()
+    }
+
+    /// Stores a run with these accesses. `meanwhile` happens before the run has reported them.
+    fn run(&self, accesses: &[(&str, Access)], meanwhile: impl FnOnce()) {
+        let mut files = self.open();
+        files.clear().unwrap();
+        // The times of files lag behind the clock by up to a timer tick.
+        std::thread::sleep(Duration::from_millis(25));
+        meanwhile();
+        let path = |name| self.0.join(name).display().to_string();
+        files.add(accesses.iter().map(|(name, access)| (path(name), *access)).collect()).unwrap();
+    }
+
+    #[track_caller]
+    fn assert_changed(&self, name: Option<&str>) {
+        let expected = name.map(|name| self.0.join(name).display().to_string());
+        assert_eq!(self.open().first_changed(), expected);
+    }
+}
+
+impl Drop for Project {
+    fn drop(&mut self) {
+        _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+#[test]
+fn whatever_a_lookup_shows_is_compared() {
+    type Change = fn(&Path);
+    let changes: [(&str, Change); 6] = [
+        ("missing", |path| fs::write(path, "").unwrap()),
+        ("missing", |path| fs::create_dir(path).unwrap()),
+        ("flag", |path| fs::remove_file(path).unwrap()),
+        ("source", |path| fs::write(path, "new").unwrap()),
+        ("source", |path| fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap()),
+        ("link", |path| fs::remove_file(path).and_then(|()| symlink("flag", path)).unwrap()),
+    ];
+    for (name, change) in changes {
+        let project = Project::new("lookup", &["flag", "source"]);
+        symlink("source", project.0.join("link")).unwrap();
+        let found = ["flag", "source", "link"].map(|it| (it, Access::Lookup));
+        project.run(&[&found[..], &[("missing", Access::FailedLookup)]].concat(), || ());
+        project.write("flag", "old");
+        project.assert_changed(None);
+        change(&project.0.join(name));
+        project.assert_changed(Some(name));
+    }
+}
+
+#[test]
+fn file_that_changes_during_a_run_is_not_vouched_for() {
+    let project = Project::new("meanwhile", &["edited", "replaced", "prepared", "removed", "d/a"]);
+    let path = |name| project.0.join(name);
+    project.run(&[("edited", Access::Read)], || project.write("unrelated", "new"));
+    project.assert_changed(None);
+    project.run(&[("edited", Access::Read)], || project.write("edited", "new"));
+    project.assert_changed(Some("edited"));
+    let replace = || fs::rename(path("prepared"), path("replaced")).unwrap();
+    project.run(&[("replaced", Access::Read)], replace);
+    project.assert_changed(Some("replaced"));
+    project.run(&[("removed", Access::Read)], || fs::remove_file(path("removed")).unwrap());
+    project.assert_changed(Some("removed"));
+    project.run(&[("created", Access::FailedLookup)], || project.write("created", "new"));
+    project.assert_changed(Some("created"));
+    project.run(&[("d", Access::Lookup)], || project.write("d/b", "new"));
+    project.assert_changed(None);
+}
+
+#[test]
+fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
+    let python =
+        [("app", Access::List), ("app/main.py", Access::Read), ("app/a.ini", Access::Read)];
+    let cases: [(&[_], &str, Role); 10] = [
+        (&python, "app/fast.py", Role::Input),
+        (&python, "app/package/__init__.py", Role::Input),
+        (&python, "app/b.ini", Role::Input),
+        (&python, "app/sweep.log", Role::Output),
+        (&python, "app/notes.txt", Role::Unclear),
+        (&[("conf.d", Access::List)], "conf.d/first.conf", Role::Input),
+        (&[("conf.d", Access::List)], "conf.d/.README.swp", Role::Unclear),
+        (&[("app", Access::Copy), ("app/main.py", Access::Read)], "app/.env", Role::Input),
+        (&[("app", Access::Copy)], "app/report.html", Role::Output),
+        (&[("out", Access::List)], "out/kept/results.jsonl", Role::Output),
+    ];
+    for (accesses, name, role) in cases {
+        let project = Project::new("listing", &["app/main.py", "app/a.ini", "conf.d/README"]);
+        project.run(accesses, || ());
+        project.write(name, "new");
+        let files = project.open();
+        assert_eq!(files.first_changed().is_some(), role == Role::Input, "{name}");
+        assert_eq!(files.format_assumption().is_some(), role == Role::Unclear, "{name}");
+    }
+}
