@@ -22,12 +22,14 @@ pub enum FileAccess {
     Lookup,
     /// It has looked for the path, which did not exist.
     FailedLookup,
-    /// It has searched the user's `PATH` for the last component. The rest is the project.
+    /// It has searched the user's `PATH` for the file name. The parent is the project's directory,
+    /// in which a version manager chooses the executable.
     Command,
     /// It has listed the directory.
     List,
-    /// The directory's entries were copied to its disk.
-    Copy,
+    /// It may have used any entry of the directory: they were copied to its disk, or there were too
+    /// many lookups to record.
+    AnyEntry,
 }
 
 struct Record {
@@ -49,17 +51,19 @@ impl Record {
     }
 
     fn add_missing(&mut self, path: &Path) {
+        // The first missing directory on the way stands for all that is below it.
+        let is_parent_found = |it: &&Path| it.parent().is_some_and(Path::exists);
+        let Some(path) = path.ancestors().find(is_parent_found) else { return };
         if self.all.contains(&(path.into(), FileAccess::FailedLookup)) {
             return;
         }
-        // Otherwise the lookup of the parent has failed too, and stands for all that is below it.
-        let Some(directory) = path.parent().filter(|it| it.is_dir()) else { return };
+        let directory = path.parent().expect("it was found");
         let count = self.missing_counts.entry(directory.into()).or_default();
         if *count < MISSING_NAMES_MAX {
             *count += 1;
             self.add(path, FileAccess::FailedLookup);
         } else {
-            self.add(directory, FileAccess::List);
+            self.add(directory, FileAccess::AnyEntry);
         }
     }
 }
@@ -103,6 +107,7 @@ mod tests {
         }
         assert_eq!(record.in_order.len(), MISSING_NAMES_MAX + 1);
         assert_eq!(record.in_order[0], (directory.join("local.conf"), FileAccess::FailedLookup));
-        assert_eq!(record.in_order[MISSING_NAMES_MAX], (directory.into(), FileAccess::List));
+        assert_eq!(record.in_order[2], (directory.join("missing"), FileAccess::FailedLookup));
+        assert_eq!(record.in_order[MISSING_NAMES_MAX], (directory.into(), FileAccess::AnyEntry));
     }
 }

@@ -9,14 +9,13 @@ mod files;
 use files::file_accesses_after;
 #[cfg(feature = "full")]
 pub(crate) use files::{
-    external_programs_hash, find_user_command, images_hash, initial_files_contain,
+    external_programs_hash, find_user_command, images_and_executables_hash, initial_files_contain,
     is_hidden_from_programs,
 };
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
-
-use crate::program_files::FileAccesses;
+use serde::{Deserialize, Serialize};
 
 /// The command lines that start a node or a client with these `params`.
 fn commands(params: &Params) -> impl Iterator<Item = &str> {
@@ -58,6 +57,21 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
+/// The serializable form of `programs::internal::FileAccess`, which a build may be without.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Access {
+    Read,
+    Lookup,
+    FailedLookup,
+    Command,
+    List,
+    AnyEntry,
+}
+
+/// Real paths, and how the programs of a run have used them.
+pub type FileAccesses = Vec<(String, Access)>;
+
 /// A position in the list of the accesses that programs have made to real files in this process.
 #[derive(Default)]
 pub(crate) struct FilesReadCursor(usize);
@@ -78,7 +92,7 @@ pub(crate) fn external_programs_hash(_: &Scenario) -> Option<String> {
 }
 
 #[cfg(not(feature = "full"))]
-pub(crate) fn images_hash(_: &Scenario) -> Option<String> {
+pub(crate) fn images_and_executables_hash(_: &Scenario) -> Option<String> {
     None
 }
 

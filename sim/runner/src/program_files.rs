@@ -13,25 +13,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use listing::{Listing, Role};
+use listing::Listing;
 use serde::{Deserialize, Serialize};
-pub use state::Access;
 use state::State;
 
 use crate::error::Error;
-use crate::external_programs::is_hidden_from_programs;
+use crate::external_programs::{Access, FileAccesses, is_hidden_from_programs};
 use crate::files::write_atomically;
 use crate::json;
 use crate::result_store::read_if_exists;
 
-/// The hash of each cell's images, by the hash of the cell. A sweep has it in its envelope.
-pub(crate) type ImagesByCell = BTreeMap<String, String>;
-
-/// Real paths, and how the programs of a run have used them.
-pub type FileAccesses = Vec<(String, Access)>;
+/// The hash of each cell's executables and images, by the hash of the cell. A sweep has it in its envelope.
+pub(crate) type ProgramsByCell = BTreeMap<String, String>;
 
 /// Installing any library rewrites this index. The libraries that it leads to are listed themselves.
 const LOADER_CACHE: &str = "/etc/ld.so.cache";
+
+/// The most failed lookups that are stored. Each worker of each resume may report other random names,
+/// and each addition rewrites the list.
+const FAILED_LOOKUPS_MAX: usize = 4_000;
 
 pub(crate) struct ProgramFiles {
     path: PathBuf,
@@ -45,7 +45,7 @@ pub(crate) struct ProgramFiles {
 struct Stored {
     working_directory: String,
     files: BTreeMap<Access, BTreeMap<String, State>>,
-    cells: ImagesByCell,
+    cells: ProgramsByCell,
 }
 
 impl Stored {
@@ -107,15 +107,21 @@ impl ProgramFiles {
     pub(crate) fn first_changed(&self) -> Option<String> {
         let mut files = self.stored.entries().filter(|(.., it)| !matches!(it, State::Names(_)));
         let changed = files.find(|(path, access, state)| State::now(path, *access) != **state);
-        let changed = changed.map(|(path, ..)| path.to_path_buf());
-        changed
-            .or_else(|| self.changed_entries(Role::Input).next())
-            .map(|it| it.display().to_string())
+        match changed {
+            Some((path, Access::Command, _)) => {
+                Some(format!("`{}` on PATH", path.file_name()?.display()))
+            }
+            Some((path, ..)) => Some(path.display().to_string()),
+            None => {
+                let (path, _) = self.changed_entries().find(|(_, is_input)| *is_input)?;
+                Some(path.display().to_string())
+            }
+        }
     }
 
     /// A diagnostic about the changes in listed directories despite which the runs are reused.
     pub(crate) fn format_assumption(&self) -> Option<String> {
-        let entries: BTreeSet<PathBuf> = self.changed_entries(Role::Unclear).collect();
+        let entries: BTreeSet<PathBuf> = self.changed_entries().map(|(path, _)| path).collect();
         let others = match entries.len() {
             0 | 1 => String::new(),
             count => format!(" and {} more", count - 1),
@@ -127,25 +133,31 @@ impl ProgramFiles {
         ))
     }
 
-    /// The entries with this `role` that listed directories have gained or lost.
-    fn changed_entries(&self, role: Role) -> impl Iterator<Item = PathBuf> {
+    /// The entries that listed directories have gained or lost, and whether runs depend on each.
+    fn changed_entries(&self) -> impl Iterator<Item = (PathBuf, bool)> {
         let mut extensions_read = BTreeMap::<&Path, BTreeSet<_>>::new();
+        let mut module_directories = BTreeSet::new();
         for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == Access::Read) {
             let directory = path.parent().unwrap_or(path);
             extensions_read.entry(directory).or_default().extend(path.extension());
+            if path.extension().is_some_and(|it| it == "py" || it == "pyc") {
+                // The second directory is listed to find a package, or has the `__pycache__`.
+                module_directories.extend(directory.ancestors().take(2));
+            }
         }
         self.stored.entries().flat_map(move |(directory, access, state)| {
             let State::Names(before) = state else { return Vec::new() };
             let listing = Listing {
                 extensions_read: extensions_read.get(directory).cloned().unwrap_or_default(),
                 has_working_directory: self.is_at_or_above_working_directory(directory),
-                is_copied: access == Access::Copy,
+                has_modules: module_directories.contains(directory),
+                may_use_any_entry: access == Access::AnyEntry,
             };
             let now = state::names_in(directory, |_| true);
             let changed = before.symmetric_difference(&now).map(|name| directory.join(name));
             changed
                 .filter(|it| !self.results.starts_with(it) && !is_hidden_from_programs(it))
-                .filter(|it| listing.role_of(it) == role)
+                .map(|it| (it.clone(), listing.depends_on(&it)))
                 .collect()
         })
     }
@@ -154,12 +166,12 @@ impl ProgramFiles {
         Path::new(&self.stored.working_directory).starts_with(path)
     }
 
-    /// Whether any of `cells` has been run with another image.
-    pub(crate) fn has_changed_cell(&self, cells: &ImagesByCell) -> bool {
+    /// Whether any of `cells` has been run with another executable or image.
+    pub(crate) fn has_changed_cell(&self, cells: &ProgramsByCell) -> bool {
         cells.iter().any(|(cell, hash)| self.stored.cells.get(cell).is_some_and(|it| it != hash))
     }
 
-    pub(crate) fn add_cells(&mut self, cells: ImagesByCell) -> Result<(), Error> {
+    pub(crate) fn add_cells(&mut self, cells: ProgramsByCell) -> Result<(), Error> {
         assert!(!self.has_changed_cell(&cells), "the stale runs are dropped first");
         let count = self.stored.cells.len();
         self.stored.cells.extend(cells);
@@ -170,6 +182,7 @@ impl ProgramFiles {
     pub(crate) fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
         let mut has_grown = false;
         for (name, access) in accesses {
+            let (name, access) = self.within_limit(name, access);
             let path = Path::new(&name);
             // These directories exist in any case, and have other names for another checkout.
             let is_on_the_way = access == Access::Lookup
@@ -183,6 +196,17 @@ impl ProgramFiles {
             });
         }
         if has_grown { self.write() } else { Ok(()) }
+    }
+
+    /// Replaces a failed lookup for which there is no room by an access to its directory.
+    fn within_limit(&self, name: String, access: Access) -> (String, Access) {
+        let stored = self.stored.files.get(&access).filter(|_| access == Access::FailedLookup);
+        let is_full =
+            stored.is_some_and(|it| it.len() >= FAILED_LOOKUPS_MAX && !it.contains_key(&name));
+        match Path::new(&name).parent().filter(|_| is_full) {
+            Some(directory) => (directory.display().to_string(), Access::AnyEntry),
+            None => (name, access),
+        }
     }
 
     /// Replaces the files by those of the sweeps in `dirs`.

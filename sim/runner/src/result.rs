@@ -16,6 +16,7 @@ use seed::outcome::{
 use serde::{Deserialize, Serialize};
 
 use crate::aimed_run::AimedRun;
+use crate::external_programs::FileAccesses;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -79,7 +80,7 @@ pub struct SeedResult {
     /// The files that its programs have used, unless its worker has already reported them. They are
     /// stored apart from the results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) files_read: crate::program_files::FileAccesses,
+    pub(crate) files_read: FileAccesses,
 }
 
 /// The evidence and bookkeeping of a seed that ran.

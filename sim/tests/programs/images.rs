@@ -251,5 +251,5 @@ fn a_study_notices_another_image_and_a_changed_bind_mount_but_not_its_own_output
             .unwrap()
             .success()
     );
-    assert_output(&directory, study, 65, &["an image changed"]);
+    assert_output(&directory, study, 65, &["or an image changed"]);
 }

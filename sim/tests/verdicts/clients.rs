@@ -3,7 +3,6 @@
 //! clients here are scripts that print a fixed history.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use crate::pages;
 use crate::program::project_root;
@@ -465,87 +464,4 @@ fn allowing_stale_reads_allows_nothing_else() {
             "{result}"
         );
     }
-}
-
-#[test]
-fn stored_passes_are_not_reused_after_a_library_has_changed() {
-    let dir = TestDir::new("changed-library");
-    dir.write_file("client.sh", "#!/bin/sh\n. \"${0%/*}/library.sh\"");
-    fs::set_permissions(dir.0.join("client.sh"), PermissionsExt::from_mode(0o755)).unwrap();
-    dir.write_file("library.sh", "true");
-    dir.write_file(
-        "s.toml",
-        "title = 'test'\nprofile = 'ssd_lan'\ncluster = { hosts = 1, program = 'sleep 99' }\n\
-         workload = [{ kind = 'program', run = './client.sh', count = 1 }]\n\
-         check.always = ['command_succeeds']",
-    );
-    let sweep = |flags: &str| dir.run_wavetank(&format!("sweep s.toml --seeds 0..2 {flags}"));
-    sweep("--out kept").assert_exit_and_phrases(0, &[]);
-    sweep("--out kept").assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
-    sweep("--jobs 1").assert_exit_and_phrases(0, &[]);
-    dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
-    dir.write_file("library.sh", "false");
-    dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
-    for flags in ["--out kept", "--out merged", "--resume"] {
-        sweep(flags).assert_exit_and_phrases(65, &["library.sh changed"]);
-    }
-    sweep("--jobs 1").assert_exit_and_phrases(6, &["c1 exited with 1"]);
-
-    // In another checkout, the library of that checkout counts.
-    let other = TestDir::new("changed-library-copy");
-    for name in ["client.sh", "s.toml"] {
-        fs::copy(dir.0.join(name), other.0.join(name)).unwrap();
-    }
-    fs::rename(dir.0.join("kept"), other.0.join("kept")).unwrap();
-    let resume = || other.run_wavetank("sweep s.toml --seeds 0..2 --out kept");
-    dir.write_file("library.sh", "true");
-    resume().assert_exit_and_phrases(65, &["library.sh changed"]);
-    dir.write_file("library.sh", "false");
-    other.write_file("library.sh", "true");
-    resume().assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
-}
-
-/// A project whose only client runs `script`, and the arguments of a sweep that keeps its results.
-fn project_with_client(name: &str, script: &str) -> (TestDir, &'static str) {
-    let dir = TestDir::new(name);
-    dir.write_file("client", script);
-    fs::set_permissions(dir.0.join("client"), PermissionsExt::from_mode(0o755)).unwrap();
-    dir.write_file(
-        "s.toml",
-        "title = 'test'\nprofile = 'ssd_lan'\ncluster = { hosts = 1, program = 'sleep 99' }\n\
-         workload = [{ kind = 'program', run = './client', count = 1 }]\n\
-         check.always = ['command_succeeds']",
-    );
-    (dir, "sweep s.toml --seeds 0..1 --out kept")
-}
-
-#[test]
-fn stored_passes_are_not_reused_after_a_file_has_appeared() {
-    let script = "#!/bin/sh\ncd \"${0%/*}\"\nfor part in local.sh parts/*.sh; do\n\
-                  if [ -f $part ]; then . ./$part; fi\ndone";
-    let (dir, sweep) = project_with_client("new-file", script);
-    fs::create_dir(dir.0.join("parts")).unwrap();
-    dir.run_wavetank(sweep).assert_exit_and_phrases(0, &[]);
-    dir.write_file("unrelated.sh", "exit 1");
-    for name in ["local.sh", "parts/first.sh"] {
-        dir.run_wavetank(sweep).assert_exit_and_phrases(0, &["1 of 1 seeds are there already"]);
-        dir.write_file(name, "exit 1");
-        dir.run_wavetank(sweep).assert_exit_and_phrases(65, &[&format!("{name} changed")]);
-        dir.run_wavetank("run s.toml --seed 0").assert_exit_and_phrases(6, &["c1 exited with 1"]);
-        fs::remove_file(dir.0.join(name)).unwrap();
-    }
-}
-
-#[test]
-fn new_python_module_makes_stored_passes_stale_but_a_report_does_not() {
-    let script = "#!/usr/bin/python3 -S\ntry:\n    import fast\nexcept ImportError:\n    pass";
-    let (dir, sweep) = project_with_client("new-module", script);
-    dir.write_file("notes.txt", "first");
-    dir.run_wavetank(&format!("{sweep} --report r.html")).assert_exit_and_phrases(0, &[]);
-    dir.write_file("notes.txt", "second");
-    dir.write_file("other.toml", "");
-    let phrases = ["1 of 1 seeds are there already", "other.toml, added to or removed from"];
-    dir.run_wavetank(sweep).assert_exit_and_phrases(0, &phrases);
-    dir.write_file("fast.py", "exit(1)");
-    dir.run_wavetank(sweep).assert_exit_and_phrases(65, &["fast.py changed"]);
 }

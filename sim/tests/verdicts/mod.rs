@@ -8,4 +8,5 @@ mod histories;
 mod incidents;
 mod own_node;
 mod recovery;
+mod stored_runs;
 mod vacuity;

@@ -92,7 +92,7 @@ pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, S
     let mut directories = vec![root.to_path_buf()];
     while let Some(directory) = directories.pop() {
         let failed = |error: io::Error| format!("cannot copy {}: {error}", directory.display());
-        files_read::record(&directory, FileAccess::Copy);
+        files_read::record(&directory, FileAccess::AnyEntry);
         let listing = std::fs::read_dir(&directory).map_err(failed)?;
         let mut paths = listing
             .map(|entry| Ok(entry?.path()))

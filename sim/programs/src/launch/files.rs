@@ -130,7 +130,7 @@ impl TreeCopy<'_> {
             self.files.push((path, Inode::file(data, permissions | execute_bits, self.now)));
         } else if metadata.is_dir() {
             self.files.push((path.clone(), Inode::new(FileType::Directory, permissions, self.now)));
-            files_read::record(source, FileAccess::Copy);
+            files_read::record(source, FileAccess::AnyEntry);
             let entries = std::fs::read_dir(source)?.map(|entry| Ok(entry?.file_name()));
             self.ancestors.push(source.into());
             for name in entries.collect::<io::Result<BTreeSet<_>>>()? {

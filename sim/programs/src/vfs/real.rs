@@ -98,7 +98,13 @@ impl RealFiles {
             }
             None if self.is_visible(path) => self.read_metadata(path),
             // This is not cached, because a link may make the path visible later.
-            None => return self.lookup_on_the_way_to_shown(path),
+            None => {
+                let file = self.lookup_on_the_way_to_shown(path)?;
+                if purpose == Purpose::Resolution && matches!(file.kind, RealKind::Link(_)) {
+                    files_read::record(path.as_ref(), FileAccess::Lookup);
+                }
+                return Some(file);
+            }
         };
         let file = file.map(Rc::new);
         let mut cached = CachedLookup { file: file.clone(), is_recorded: false };
@@ -224,8 +230,11 @@ impl RealFiles {
     pub fn list(&self, path: &str) -> Vec<String> {
         let real_path = self.project.to_real(path);
         let entries = std::fs::read_dir(&real_path).ok();
-        if entries.is_some() && self.is_visible(path) {
-            files_read::record(&real_path, FileAccess::List);
+        match entries {
+            _ if !self.is_visible(path) => {}
+            Some(_) => files_read::record(&real_path, FileAccess::List),
+            // The directory is on the host's disk only.
+            None => files_read::record_lookup(&real_path, false),
         }
         let entries = entries.into_iter().flatten().flatten();
         let mount =

@@ -14,9 +14,8 @@ use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
 
-use super::{commands, has_command, has_external_programs, has_image};
+use super::{Access, FileAccesses, commands, has_command, has_external_programs, has_image};
 use crate::hash::short_hash;
-use crate::program_files::{Access, FileAccesses};
 
 /// The part of a node's or a workload's `params` that `S` describes.
 fn settings_in<S: Settings>(params: &Params) -> S {
@@ -84,15 +83,23 @@ fn command_hashes(variants: &[Params], other_lines: &[&str]) -> String {
     projects.iter().map(|it| project_hashes(&it.for_other_commands(), &lines)).collect()
 }
 
-/// Identifies the images of the nodes and the clients. Returns `None` if there are none.
-pub(crate) fn images_hash(scenario: &Scenario) -> Option<String> {
+/// Identifies the images of the nodes and the clients, and the paths of their executables. Both are
+/// found before a run starts, so its accesses do not show them. Returns `None` if there are none.
+pub(crate) fn images_and_executables_hash(scenario: &Scenario) -> Option<String> {
     let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
-    let id = |params: Params| {
-        let directory = settings_in::<ProjectSettings>(&params).directory().unwrap_or_default();
-        settings_in::<ImageSettings>(&params).image_id(&directory)
-    };
-    let ids: BTreeSet<String> = all.filter(has_image).filter_map(id).collect();
-    (!ids.is_empty()).then(|| short_hash(String::from_iter(ids).as_bytes()))
+    let mut ids = BTreeSet::new();
+    for params in all {
+        let project = settings_in::<ProjectSettings>(&params);
+        let directory = project.directory().unwrap_or_default();
+        if has_image(&params) {
+            ids.extend(settings_in::<ImageSettings>(&params).image_id(&directory));
+        } else {
+            let paths = commands(&params).flat_map(|line| project.find_executable(line));
+            let in_project = |it: PathBuf| it.strip_prefix(&directory).unwrap_or(&it).to_owned();
+            ids.extend(paths.map(|it| in_project(it).display().to_string()));
+        }
+    }
+    (!ids.is_empty()).then(|| short_hash(Vec::from_iter(ids).join("\n").as_bytes()))
 }
 
 /// Hashes each command's executable and the files that it is given. Returns `None` if the
@@ -124,7 +131,7 @@ pub(super) fn file_accesses_after(count: usize) -> FileAccesses {
         FileAccess::FailedLookup => Access::FailedLookup,
         FileAccess::Command => Access::Command,
         FileAccess::List => Access::List,
-        FileAccess::Copy => Access::Copy,
+        FileAccess::AnyEntry => Access::AnyEntry,
     };
     let accesses = programs::internal::file_accesses_after(count).into_iter();
     accesses.map(|(path, access)| (path.display().to_string(), convert(access))).collect()

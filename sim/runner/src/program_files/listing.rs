@@ -10,18 +10,9 @@ use std::path::Path;
 
 /// Python imports these files, or reads them to find its modules.
 const MODULE_EXTENSIONS: [&str; 4] = ["py", "pyc", "so", "pth"];
-/// The simulator's reports, and redirected output.
-const OUTPUT_EXTENSIONS: [&str; 4] = ["html", "svg", "xml", "log"];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
-    /// Stored runs are stale.
-    Input,
-    /// Stored runs are reused.
-    Output,
-    /// Stored runs are reused, and the user is told.
-    Unclear,
-}
+/// The formats of reports, and of redirected output.
+const OUTPUT_EXTENSIONS: [&str; 9] =
+    ["csv", "html", "json", "jsonl", "log", "md", "svg", "txt", "xml"];
 
 /// What is known about a listed directory.
 pub(super) struct Listing<'a> {
@@ -29,29 +20,28 @@ pub(super) struct Listing<'a> {
     pub extensions_read: BTreeSet<&'a OsStr>,
     /// It is the working directory, or above it.
     pub has_working_directory: bool,
-    /// Lookups in a copy are not recorded, so any of its files may have been wanted.
-    pub is_copied: bool,
+    /// Runs have imported a Python module or package from it.
+    pub has_modules: bool,
+    /// See [`super::Access::AnyEntry`].
+    pub may_use_any_entry: bool,
 }
 
 impl Listing<'_> {
-    pub(super) fn role_of(&self, entry: &Path) -> Role {
+    /// Whether the stored runs are stale once `entry` has been added or removed.
+    pub(super) fn depends_on(&self, entry: &Path) -> bool {
+        let is_output = has_extension(entry, &OUTPUT_EXTENSIONS);
+        if self.may_use_any_entry {
+            return !(is_output && self.has_working_directory);
+        }
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
-        let is_editor_file = name.starts_with(['.', '#']) || name.ends_with('~');
+        // Patterns do not match hidden files, or the backups of an editor.
+        if name.starts_with(['.', '#']) || name.ends_with('~') {
+            return false;
+        }
+        let has_other_uses = self.has_working_directory || self.has_modules;
         let is_like_a_file_read =
             entry.extension().is_some_and(|it| self.extensions_read.contains(it));
-        let has_modules =
-            MODULE_EXTENSIONS.iter().any(|it| self.extensions_read.contains(OsStr::new(it)));
-        if is_editor_file && !self.is_copied {
-            Role::Unclear
-        } else if is_like_a_file_read || is_module(entry) {
-            Role::Input
-        } else if has_extension(entry, &OUTPUT_EXTENSIONS) {
-            Role::Output
-        } else if !self.is_copied && (self.has_working_directory || has_modules) {
-            Role::Unclear
-        } else {
-            Role::Input
-        }
+        !has_other_uses || is_module(entry) || is_like_a_file_read && !is_output
     }
 }
 

@@ -9,24 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::external_programs::find_user_command;
+use crate::external_programs::{Access, find_user_command};
 use crate::hash::file_hash;
 
 /// A file that was only looked up is hashed up to this size. Python only looks up the source of a
 /// compiled module, but a program may also look up large files that it never opens.
 const LOOKUP_HASH_BYTES_MAX: u64 = 1 << 20;
-
-/// The serializable form of `programs::internal::FileAccess`, which a build may be without.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Access {
-    Read,
-    Lookup,
-    FailedLookup,
-    Command,
-    List,
-    Copy,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -41,7 +29,7 @@ pub(super) enum State {
         hash: Option<String>,
     },
     Names(BTreeSet<String>),
-    /// The runs may have seen different states. No path is in this one.
+    /// What the runs saw is not known. It never equals a current state, so they are stale.
     Unknown,
 }
 
@@ -49,7 +37,7 @@ impl State {
     pub(super) fn now(path: &Path, access: Access) -> State {
         let leads_to = |target: &Path| State::LeadsTo(target.display().to_string());
         match access {
-            Access::List | Access::Copy => State::Names(names_in(path, |_| true)),
+            Access::List | Access::AnyEntry => State::Names(names_in(path, |_| true)),
             Access::Command => find_user_command(path).map_or(State::Absent, |it| leads_to(&it)),
             Access::Read | Access::Lookup | Access::FailedLookup => match metadata(path, access) {
                 Some(it) if it.is_dir() => State::Directory,
@@ -68,9 +56,9 @@ impl State {
     /// The state that a run has seen at some time after `start`. The run reports its accesses when
     /// it ends, so what has changed since `start` may not be what it saw.
     pub(super) fn seen_since(path: &Path, access: Access, start: SystemTime) -> State {
-        if matches!(access, Access::List | Access::Copy) {
+        if matches!(access, Access::List | Access::AnyEntry) {
             let period = start..SystemTime::now();
-            return State::Names(names_in(path, |entry| !is_born_in(entry, &period)));
+            return State::Names(names_in(path, |entry| !is_new_in(entry, &period)));
         }
         // The times are read second, so that they cover a change during the hashing too.
         let state = State::now(path, access);
@@ -78,9 +66,8 @@ impl State {
         let period = start..SystemTime::now();
         let has_changed = match own {
             _ if access == Access::Command => false,
-            // The other times of a directory change with its entries.
-            Some(it) if it.is_dir() => is_born_in(&it, &period),
-            Some(it) => is_changed_in(&it, &period),
+            Some(it) if access == Access::FailedLookup => is_changed_in(&it, &period),
+            Some(it) => is_new_in(&it, &period),
             None if access != Access::FailedLookup => {
                 let directory = path.parent().and_then(|it| it.metadata().ok());
                 directory.is_some_and(|it| is_changed_in(&it, &period))
@@ -113,8 +100,14 @@ pub(super) fn names_in(
     wanted.map(|entry| entry.file_name().to_string_lossy().into()).collect()
 }
 
-fn is_born_in(metadata: &Metadata, period: &Range<SystemTime>) -> bool {
-    metadata.created().is_ok_and(|at| period.contains(&at))
+/// Whether a file was created or changed, or a directory was created, within `period`.
+fn is_new_in(metadata: &Metadata, period: &Range<SystemTime>) -> bool {
+    if metadata.is_dir() {
+        // Its other times change with its entries.
+        metadata.created().is_ok_and(|at| period.contains(&at))
+    } else {
+        is_changed_in(metadata, period)
+    }
 }
 
 /// Uses ctime, because `mv`, `cp -p` and package managers preserve an older mtime.

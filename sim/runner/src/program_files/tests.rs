@@ -97,26 +97,42 @@ fn file_that_changes_during_a_run_is_not_vouched_for() {
 
 #[test]
 fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
+    let read = ["app/main.py", "app/a.ini", "app/a.json"];
     let python =
-        [("app", Access::List), ("app/main.py", Access::Read), ("app/a.ini", Access::Read)];
-    let cases: [(&[_], &str, Role); 10] = [
-        (&python, "app/fast.py", Role::Input),
-        (&python, "app/package/__init__.py", Role::Input),
-        (&python, "app/b.ini", Role::Input),
-        (&python, "app/sweep.log", Role::Output),
-        (&python, "app/notes.txt", Role::Unclear),
-        (&[("conf.d", Access::List)], "conf.d/first.conf", Role::Input),
-        (&[("conf.d", Access::List)], "conf.d/.README.swp", Role::Unclear),
-        (&[("app", Access::Copy), ("app/main.py", Access::Read)], "app/.env", Role::Input),
-        (&[("app", Access::Copy)], "app/report.html", Role::Output),
-        (&[("out", Access::List)], "out/kept/results.jsonl", Role::Output),
+        [&read.map(|it| (it, Access::Read))[..], &[("app", Access::List), ("", Access::List)]]
+            .concat();
+    let cases: [(&[_], &str, bool); 10] = [
+        (&python, "app/fast.py", true),
+        (&python, "app/package/__init__.py", true),
+        (&python, "app/b.ini", true),
+        (&python, "app/summary.json", false),
+        (&python, "app/other.toml", false),
+        (&python, "Makefile", false),
+        (&[("conf.d", Access::List)], "conf.d/first.xml", true),
+        (&[("conf.d", Access::List)], "conf.d/.README.swp", false),
+        (&[("app", Access::AnyEntry), ("app/main.py", Access::Read)], "app/.env", true),
+        (&[("app", Access::AnyEntry)], "app/index.html", true),
     ];
-    for (accesses, name, role) in cases {
-        let project = Project::new("listing", &["app/main.py", "app/a.ini", "conf.d/README"]);
+    for (accesses, name, is_stale) in cases {
+        let project = Project::new("listing", &[&read[..], &["conf.d/README"]].concat());
         project.run(accesses, || ());
+        assert_eq!(project.open().format_assumption(), None);
         project.write(name, "new");
         let files = project.open();
-        assert_eq!(files.first_changed().is_some(), role == Role::Input, "{name}");
-        assert_eq!(files.format_assumption().is_some(), role == Role::Unclear, "{name}");
+        assert_eq!(files.first_changed().is_some(), is_stale, "{name}");
+        assert!(is_stale || files.format_assumption().unwrap().contains(name), "{name}");
     }
+}
+
+#[test]
+fn failed_lookups_beyond_the_limit_are_covered_by_their_directory() {
+    let project = Project::new("limit", &["data/first"]);
+    let names: Vec<_> = (0..2 * FAILED_LOOKUPS_MAX).map(|it| format!("data/{it}.tmp")).collect();
+    let accesses: Vec<_> = names.iter().map(|it| (it.as_str(), Access::FailedLookup)).collect();
+    project.run(&accesses, || ());
+    assert_eq!(project.open().stored.entries().count(), FAILED_LOOKUPS_MAX + 1);
+    project.assert_changed(None);
+    let last = names.last().unwrap();
+    project.write(last, "new");
+    project.assert_changed(Some(last));
 }

@@ -21,7 +21,7 @@ use super::row::StudyRunRow;
 use crate::error::Error;
 use crate::hash::executable_hash;
 use crate::json;
-use crate::program_files::{ImagesByCell, ProgramFiles};
+use crate::program_files::{ProgramFiles, ProgramsByCell};
 use crate::result_store::{
     OnResultsMismatch, ResultFile, add_checksum, check_schema_version, lock_directory,
     parse_checksummed_lines, parse_envelope_json, read_if_exists,
@@ -89,14 +89,14 @@ impl StudyStore {
     /// Opens or creates a directory. `on_mismatch` decides whether results from a different build,
     /// or from programs that have changed, are dropped or cause an error.
     pub fn open(dir: &Path, on_mismatch: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
-        StudyStore::open_for_cells(dir, on_mismatch, ImagesByCell::new())
+        StudyStore::open_for_cells(dir, on_mismatch, ProgramsByCell::new())
     }
 
-    /// Like [`StudyStore::open`], and also compares the images of `cells`.
+    /// Like [`StudyStore::open`], and also compares the executables and images of `cells`.
     pub(super) fn open_for_cells(
         dir: &Path,
         on_mismatch: OnResultsMismatch,
-        cells: ImagesByCell,
+        cells: ProgramsByCell,
     ) -> Result<OpenedStudyStore, Error> {
         std::fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
         let lock = lock_directory(dir)?;
@@ -120,7 +120,9 @@ impl StudyStore {
         let mut program_files = ProgramFiles::read(dir)?;
         let has_own_runs = is_same_build && !bytes.is_empty();
         let changed_file = has_own_runs.then(|| {
-            let in_cell = program_files.has_changed_cell(&cells).then(|| "an image".to_string());
+            let in_cell = program_files
+                .has_changed_cell(&cells)
+                .then(|| "an executable's path or an image".to_string());
             program_files.first_changed().or(in_cell)
         });
         let changed_file = changed_file.flatten();

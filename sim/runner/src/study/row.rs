@@ -13,6 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::column::RawMetric;
 use super::lower_bounds::is_lower_bound;
 
+use crate::external_programs::FileAccesses;
+
 /// The result of one run of a cell.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StudyRunRow {
@@ -61,7 +63,7 @@ pub struct StudyRunRow {
     /// The files that its programs have used, unless its worker has already reported them. They are
     /// stored apart from the rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub files_read: crate::program_files::FileAccesses,
+    pub files_read: FileAccesses,
 }
 
 /// What stands for a check in the violations of `check.bounds`.
