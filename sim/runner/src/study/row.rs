@@ -12,7 +12,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::column::RawMetric;
 use super::lower_bounds::is_lower_bound;
-
 use crate::external_programs::FileAccesses;
 
 /// The result of one run of a cell.
