@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use listing::Listing;
+use listing::{Listing, Role};
 use serde::{Deserialize, Serialize};
 use state::State;
 
@@ -23,7 +23,8 @@ use crate::files::write_atomically;
 use crate::json;
 use crate::result_store::read_if_exists;
 
-/// The hash of each cell's executables and images, by the hash of the cell. A sweep has it in its envelope.
+/// The hash of each cell's executables and images, by the hash of the cell. A sweep has it in its
+/// envelope.
 pub(crate) type ProgramsByCell = BTreeMap<String, String>;
 
 /// Installing any library rewrites this index. The libraries that it leads to are listed themselves.
@@ -39,6 +40,9 @@ pub(crate) struct ProgramFiles {
     results: PathBuf,
     stored: Stored,
     opened_at: SystemTime,
+    /// The entries of listed directories with [`Role::Unclear`]. No run may read one.
+    unclear_entries: BTreeSet<PathBuf>,
+    needs_replay: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -100,7 +104,17 @@ impl ProgramFiles {
         let mut stored = stored.unwrap_or_default();
         stored.move_to(&std::env::current_dir().unwrap_or_default());
         let results = dir.canonicalize().unwrap_or_else(|_| dir.into());
-        Ok(ProgramFiles { path, results, stored, opened_at: SystemTime::now() })
+        let mut files = ProgramFiles {
+            path,
+            results,
+            stored,
+            opened_at: SystemTime::now(),
+            unclear_entries: BTreeSet::new(),
+            needs_replay: false,
+        };
+        files.unclear_entries = files.changed_entries(Role::Unclear).collect();
+        files.needs_replay = !files.unclear_entries.is_empty();
+        Ok(files)
     }
 
     /// A file that differs from what the stored runs have seen.
@@ -112,29 +126,30 @@ impl ProgramFiles {
                 Some(format!("`{}` on PATH", path.file_name()?.display()))
             }
             Some((path, ..)) => Some(path.display().to_string()),
-            None => {
-                let (path, _) = self.changed_entries().find(|(_, is_input)| *is_input)?;
-                Some(path.display().to_string())
-            }
+            None => Some(self.changed_entries(Role::Input).next()?.display().to_string()),
         }
     }
 
-    /// A diagnostic about the changes in listed directories despite which the runs are reused.
-    pub(crate) fn format_assumption(&self) -> Option<String> {
-        let entries: BTreeSet<PathBuf> = self.changed_entries().map(|(path, _)| path).collect();
-        let others = match entries.len() {
-            0 | 1 => String::new(),
-            count => format!(" and {} more", count - 1),
+    /// Whether one of the stored runs must be repeated before the others are reused.
+    pub(crate) fn needs_replay(&self) -> bool {
+        self.needs_replay
+    }
+
+    /// The diagnostic for [`ProgramFiles::needs_replay`].
+    pub(crate) fn format_replay_note(&self) -> Option<String> {
+        let first = self.unclear_entries.first().filter(|_| self.needs_replay)?.display();
+        let others = match self.unclear_entries.len() - 1 {
+            0 => String::new(),
+            count => format!(" and {count} more"),
         };
         Some(format!(
-            "assuming that the stored runs do not depend on {}{others}, added to or removed from a \
-             directory that the programs list\n",
-            entries.first()?.display()
+            "replaying a stored run, because a directory that the programs list has changed: \
+             {first}{others}\n"
         ))
     }
 
-    /// The entries that listed directories have gained or lost, and whether runs depend on each.
-    fn changed_entries(&self) -> impl Iterator<Item = (PathBuf, bool)> {
+    /// The entries with this `role` that listed directories have gained or lost.
+    fn changed_entries(&self, role: Role) -> impl Iterator<Item = PathBuf> {
         let mut extensions_read = BTreeMap::<&Path, BTreeSet<_>>::new();
         let mut module_directories = BTreeSet::new();
         for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == Access::Read) {
@@ -157,7 +172,7 @@ impl ProgramFiles {
             let changed = before.symmetric_difference(&now).map(|name| directory.join(name));
             changed
                 .filter(|it| !self.results.starts_with(it) && !is_hidden_from_programs(it))
-                .map(|it| (it.clone(), listing.depends_on(&it)))
+                .filter(|it| listing.role_of(it) == role)
                 .collect()
         })
     }
@@ -178,9 +193,26 @@ impl ProgramFiles {
         if self.stored.cells.len() == count { Ok(()) } else { self.write() }
     }
 
-    /// Adds accesses. One that is already listed keeps its state, which the earlier runs depend on.
+    /// Adds the accesses of a run. One that is already listed keeps its state, which the earlier runs
+    /// depend on. Fails if the run shows that those are stale.
     pub(crate) fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
-        let mut has_grown = false;
+        let is_unclear =
+            |name: &str| Path::new(name).ancestors().any(|it| self.unclear_entries.contains(it));
+        if let Some((name, _)) =
+            accesses.iter().find(|(name, it)| *it == Access::Read && is_unclear(name))
+        {
+            self.stored.files.entry(Access::Read).or_default().insert(name.clone(), State::Unknown);
+            self.write()?;
+            let why = format!(
+                "contains results from before {name} was added, which the programs read; they \
+                 will not be reused"
+            );
+            return Err(Error::invalid_at(&self.results, why));
+        }
+        let mut has_changed = std::mem::take(&mut self.needs_replay);
+        if has_changed {
+            self.accept_unclear_entries();
+        }
         for (name, access) in accesses {
             let (name, access) = self.within_limit(name, access);
             let path = Path::new(&name);
@@ -191,11 +223,25 @@ impl ProgramFiles {
                 continue;
             }
             self.stored.files.entry(access).or_default().entry(name).or_insert_with_key(|name| {
-                has_grown = true;
+                has_changed = true;
                 State::seen_since(name.as_ref(), access, self.opened_at)
             });
         }
-        if has_grown { self.write() } else { Ok(()) }
+        if has_changed { self.write() } else { Ok(()) }
+    }
+
+    /// Updates the stored listings, so that the same entries need no further replay.
+    fn accept_unclear_entries(&mut self) {
+        let Some(listings) = self.stored.files.get_mut(&Access::List) else { return };
+        for entry in &self.unclear_entries {
+            let directory = entry.parent().unwrap_or(entry).display().to_string();
+            let name = entry.file_name().unwrap_or_default().to_string_lossy();
+            if let Some(State::Names(names)) = listings.get_mut(&directory)
+                && !names.remove(&*name)
+            {
+                names.insert(name.into());
+            }
+        }
     }
 
     /// Replaces a failed lookup for which there is no room by an access to its directory.
@@ -232,6 +278,8 @@ impl ProgramFiles {
 
     /// Forgets the files, but not the cells, whose runs are about to be repeated.
     pub(crate) fn clear_files(&mut self) -> Result<(), Error> {
+        self.unclear_entries.clear();
+        self.needs_replay = false;
         if std::mem::take(&mut self.stored.files).is_empty() { Ok(()) } else { self.write() }
     }
 

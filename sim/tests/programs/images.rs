@@ -235,6 +235,8 @@ fn a_study_notices_another_image_and_a_changed_bind_mount_but_not_its_own_output
     let study = "study s.toml --seeds 0..1 --vary hosts=1,2 --measure acks --out results/one \
                  --report r.html";
     assert_output(&directory, study, 0, &[]);
+    // The report is new in a listed directory.
+    assert_output(&directory, study, 0, &["replaying", "reusing stored results for 1 of 2"]);
     assert_output(&directory, study, 0, &["reusing stored results for 2 of 2"]);
     fs::write(directory.join("library"), "true; true").unwrap();
     assert_output(&directory, study, 65, &["library changed"]);

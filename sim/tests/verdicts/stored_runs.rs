@@ -83,8 +83,11 @@ fn new_python_module_makes_stored_passes_stale_but_a_report_does_not() {
     dir.run_wavetank(&format!("{sweep} --report r.html")).assert_exit_and_phrases(0, &[]);
     dir.write_file("notes.txt", "second");
     dir.write_file("other.toml", "");
-    let phrases = ["1 of 1 seeds are there already", "other.toml and 1 more, added to"];
+    let phrases = ["1 of 1 seeds are there already", "replaying", "other.toml and 1 more"];
     dir.run_wavetank(sweep).assert_exit_and_phrases(0, &phrases);
+    let again = dir.run_wavetank(sweep);
+    again.assert_exit_and_phrases(0, &phrases[..1]);
+    assert!(!again.raw_text.contains("replaying"), "{}", again.raw_text);
     dir.write_file("fast.py", "exit(1)");
     dir.run_wavetank(sweep).assert_exit_and_phrases(65, &["fast.py changed"]);
 }
@@ -111,4 +114,26 @@ fn stored_runs_are_not_reused_after_a_command_leads_elsewhere() {
             assert_eq!(errors.contains(change), code == 65, "{line}: {errors}");
         }
     }
+}
+
+#[test]
+fn replay_finds_the_first_file_of_a_pattern_in_the_working_directory() {
+    let script = "#!/bin/sh\ncd \"${0%/*}\"\nfor part in *.conf; do\n\
+                  if [ -f $part ]; then . ./$part; fi\ndone";
+    let (dir, _) = project_with_client("first-of-pattern", script);
+    let commands = [
+        "sweep s.toml --seeds 0..3 --out kept",
+        "study s.toml --seeds 0..2 --vary hosts=1,2 --measure acks --out studied",
+    ];
+    let assert_all = |code, phrases: &[&str]| {
+        for line in commands {
+            dir.run_wavetank(line).assert_exit_and_phrases(code, phrases);
+        }
+    };
+    assert_all(0, &[]);
+    dir.write_file("notes.txt", "");
+    assert_all(0, &["replaying a stored run"]);
+    dir.write_file("first.conf", "exit 1");
+    assert_all(65, &["first.conf was added"]);
+    assert_all(65, &["first.conf changed"]);
 }

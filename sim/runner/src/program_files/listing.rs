@@ -2,7 +2,8 @@
 //!
 //! A listing does not show which names the program wanted. Python lists the directory of every
 //! script, and that is also where people save logs, reports and scenarios. If every name counted,
-//! most sweeps of a Python program could not be resumed.
+//! most sweeps of a Python program could not be resumed. If it is unclear whether a name matters, a
+//! replay of a stored run shows whether the programs read the file.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -13,6 +14,16 @@ const MODULE_EXTENSIONS: [&str; 4] = ["py", "pyc", "so", "pth"];
 /// The formats of reports, and of redirected output.
 const OUTPUT_EXTENSIONS: [&str; 9] =
     ["csv", "html", "json", "jsonl", "log", "md", "svg", "txt", "xml"];
+/// Those among them that are not used for configuration or data too.
+const REPORT_EXTENSIONS: [&str; 3] = ["html", "log", "svg"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The stored runs are stale.
+    Input,
+    Unclear,
+    Output,
+}
 
 /// What is known about a listed directory.
 pub(super) struct Listing<'a> {
@@ -27,21 +38,26 @@ pub(super) struct Listing<'a> {
 }
 
 impl Listing<'_> {
-    /// Whether the stored runs are stale once `entry` has been added or removed.
-    pub(super) fn depends_on(&self, entry: &Path) -> bool {
-        let is_output = has_extension(entry, &OUTPUT_EXTENSIONS);
+    /// The role of an `entry` that has been added or removed.
+    pub(super) fn role_of(&self, entry: &Path) -> Role {
+        // A replay would not tell, because it copies every file.
         if self.may_use_any_entry {
-            return !(is_output && self.has_working_directory);
+            let is_report = self.has_working_directory && has_extension(entry, &REPORT_EXTENSIONS);
+            return if is_report { Role::Output } else { Role::Input };
         }
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
         // Patterns do not match hidden files, or the backups of an editor.
         if name.starts_with(['.', '#']) || name.ends_with('~') {
-            return false;
+            return Role::Unclear;
         }
         let has_other_uses = self.has_working_directory || self.has_modules;
-        let is_like_a_file_read =
-            entry.extension().is_some_and(|it| self.extensions_read.contains(it));
-        !has_other_uses || is_module(entry) || is_like_a_file_read && !is_output
+        let is_like_a_file_read = !has_extension(entry, &OUTPUT_EXTENSIONS)
+            && entry.extension().is_some_and(|it| self.extensions_read.contains(it));
+        if !has_other_uses || is_module(entry) || is_like_a_file_read {
+            Role::Input
+        } else {
+            Role::Unclear
+        }
     }
 }
 

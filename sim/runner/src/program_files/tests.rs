@@ -116,11 +116,11 @@ fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
     for (accesses, name, is_stale) in cases {
         let project = Project::new("listing", &[&read[..], &["conf.d/README"]].concat());
         project.run(accesses, || ());
-        assert_eq!(project.open().format_assumption(), None);
+        assert!(!project.open().needs_replay());
         project.write(name, "new");
         let files = project.open();
         assert_eq!(files.first_changed().is_some(), is_stale, "{name}");
-        assert!(is_stale || files.format_assumption().unwrap().contains(name), "{name}");
+        assert!(is_stale || files.format_replay_note().unwrap().contains(name), "{name}");
     }
 }
 

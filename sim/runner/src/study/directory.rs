@@ -60,7 +60,7 @@ impl OpenedStudyStore {
         if let Some(file) = &self.changed_file {
             session.emit_diagnostic(&format!("{file} has changed; all seeds will run again\n"));
         }
-        if let Some(note) = self.store.program_files.format_assumption() {
+        if let Some(note) = self.store.program_files.format_replay_note() {
             session.emit_diagnostic(&note);
         }
         if self.corrupt_lines > 0 {
@@ -176,6 +176,11 @@ impl StudyStore {
     /// Returns the stored result of a seed in the cell with this input hash.
     pub fn stored_result(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
         self.rows.get(&(cell.to_string(), seed))
+    }
+
+    /// Whether one run must be made before stored results are used. See [`ProgramFiles`].
+    pub(super) fn needs_replay(&self) -> bool {
+        self.program_files.needs_replay()
     }
 
     /// Stores the result of a run.

@@ -158,7 +158,8 @@ impl CellRunner<'_> {
     /// A run that killed its worker in an earlier command is retried, because the limits or the
     /// load of the machine may have changed.
     fn usable_row(&self, cell: &Cell, seed: u64) -> Option<&StudyRunRow> {
-        let row = self.store.stored_result(&cell.hash, seed)?;
+        let row =
+            self.store.stored_result(&cell.hash, seed).filter(|_| !self.store.needs_replay())?;
         let is_usable =
             !row.killed_its_worker() || self.finished.contains(&(cell.hash.clone(), seed));
         is_usable.then_some(row)

@@ -199,9 +199,13 @@ impl<'a> ValidatedStudy<'a> {
             seeds * cells.len() as u64 / (self.config.jobs.max(1) as u64 * MIN_TASKS_PER_WORKER);
         let chunk = even_chunk.clamp(1, SEEDS_PER_TASK_MAX);
         let mut tasks: Vec<CellSeedRange> = Vec::new();
+        let mut needs_replay = store.needs_replay();
         for cell in cells {
             let needs_run = |seed: &u64| {
-                store.stored_result(&cell.hash, *seed).is_none_or(|row| row.killed_its_worker())
+                std::mem::take(&mut needs_replay)
+                    || store
+                        .stored_result(&cell.hash, *seed)
+                        .is_none_or(|row| row.killed_its_worker())
             };
             for seed in self.seeds.clone().filter(needs_run) {
                 let fits = |t: &&mut CellSeedRange| {

@@ -232,8 +232,10 @@ fn stored_sweep_results(
         return Ok(BTreeMap::new());
     }
     let (manifest, lines, _) = read_sweep_without_lock(&directory)?;
+    let program_files = ProgramFiles::read(&directory)?;
     if !manifest.same_inputs(&SweepManifest::new(sweep.loaded_spec(), sweep.seeds())?)
-        || ProgramFiles::read(&directory)?.first_changed().is_some()
+        || program_files.needs_replay()
+        || program_files.first_changed().is_some()
     {
         return Ok(BTreeMap::new());
     }

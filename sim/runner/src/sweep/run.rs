@@ -150,8 +150,10 @@ impl<'a> Sweep<'a> {
             self.forget_worker_deaths(&path, &mut result_lines_by_seed);
         }
         self.print_resume_note(&path, &result_lines_by_seed);
-        if let Some(note) = program_files.format_assumption().filter(|_| build_mismatch.is_none()) {
+        if let Some(note) = program_files.format_replay_note().filter(|_| build_mismatch.is_none())
+        {
             session.emit_diagnostic(&note);
+            result_lines_by_seed.pop_first();
         }
 
         let name_or_path = &loaded_spec.spec.scenario;
