@@ -23,6 +23,9 @@ host::settings! {
         leaves: Size = "0B";
         /// Whether a node may exit because a write fails. Its supervisor then restarts it.
         may_exit: bool = "off";
+        /// Whether the node is killed and restarted when the space returns, if it has noticed the
+        /// full disk. An operator does that for a server that stops serving but does not exit.
+        then_restart: bool = "off";
     }
 }
 
@@ -42,7 +45,13 @@ pub fn make_fault(p: DiskFullParams) -> impl Fault {
                 c.excuse_exit_on_full_disk(h);
             }
         },
-        |c, h| c.unfill_disk(h),
+        move |c, h| {
+            c.unfill_disk(h);
+            if p.then_restart && c.effect_count() > 0 {
+                c.crash(h);
+                c.boot(h);
+            }
+        },
     )
     .with_end_event("disk_full")
 }

@@ -245,6 +245,9 @@ impl ClientProgramLoad {
         program.env.push(format!("WAVETANK_PHASE={phase_name}"));
         program.env.push(format!("WAVETANK_CLIENT={}", client.index));
         program.env.push(format!("WAVETANK_RUN={runs}"));
+        if let hosts @ [_, ..] = client.cut_off_hosts() {
+            program.env.push(format!("WAVETANK_CUT_OFF={}", hosts.join(",")));
+        }
         program.framed = self.params.cluster == ClusterSoftware::BuiltInNodes;
         self.with_state(client, |state| state.run_count += u64::from(!is_read_back));
         Ok(launch)

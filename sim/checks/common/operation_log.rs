@@ -37,6 +37,8 @@ pub(crate) struct FinishedOperation {
     pub host: usize,
     /// `Other` includes a run of a command that prints no operations.
     pub class: OperationClass,
+    /// See `Request::connection`.
+    pub connection: u64,
     /// Equal to `ended_ns` if the client reports only completions.
     pub invoked_ns: Time,
     pub ended_ns: Time,
@@ -50,6 +52,7 @@ pub(crate) struct FinishedOperation {
 #[derive(Clone, Copy)]
 struct OpenOperation {
     class: OperationClass,
+    connection: u64,
     invoked_ns: Time,
     replaced_key: Option<u64>,
 }
@@ -96,7 +99,12 @@ impl OpenOperation {
     fn of_request(request: &Request, invoked_ns: Time) -> OpenOperation {
         let class = if request.is_read() { OperationClass::Read } else { OperationClass::Write };
         let key = request.key.as_ref().filter(|_| replaces_value(&request.f));
-        OpenOperation { class, invoked_ns, replaced_key: key.map(|key| hash_of(key.to_string())) }
+        OpenOperation {
+            class,
+            connection: request.connection,
+            invoked_ns,
+            replaced_key: key.map(|key| hash_of(key.to_string())),
+        }
     }
 
     fn finish(
@@ -105,10 +113,11 @@ impl OpenOperation {
         ending: Ending,
         cause: String,
     ) -> FinishedOperation {
-        let OpenOperation { class, invoked_ns, replaced_key } = self;
+        let OpenOperation { class, connection, invoked_ns, replaced_key } = self;
         FinishedOperation {
             host: observed.host,
             class,
+            connection,
             invoked_ns,
             ended_ns: observed.at,
             ending,
@@ -205,6 +214,7 @@ impl OperationLog {
                 let replaced_key = replaces_value(kind).then(|| hash_of(key));
                 let open = OpenOperation {
                     class: OperationClass::of(kind),
+                    connection: 0,
                     invoked_ns: observed.at,
                     replaced_key,
                 };
@@ -267,6 +277,7 @@ impl OperationLog {
             HistoryEvent::RunExited { code } => {
                 let run = OpenOperation {
                     class: OperationClass::Other,
+                    connection: 0,
                     invoked_ns: client.run_started_ns,
                     replaced_key: None,
                 };

@@ -1,15 +1,22 @@
 //! Reports the result of the workload `final_command`. The command's output is the violation. It is
 //! one of liveness if the servers did not answer.
+//!
+//! The command comes last, after the new clients that test recovery, whose writes can repair what it
+//! looks for. So if it succeeds, it must also succeed in a replay without them.
 
 use events::HistoryEvent;
+use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use seed::event::KernelEvent;
 use seed::evidence::{CheckEvidence, ViolationKind};
-use seed::internal::ServiceEvent;
+use seed::internal::{ControlResult, ControlRun, ServiceEvent};
 use seed::registry::CheckDefinition;
 
 use crate::common::availability::Availability;
 use crate::common::entry::{define_invariant, make_without_argument};
 use crate::common::evidence::counted_evidence;
+use crate::common::masking::MASKED_REMARK;
+use crate::common::phase::starts_phase;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "`check.final_command` exits with 0 at the end of the run",
@@ -20,20 +27,28 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 struct FinalCommandSucceeds {
     availability: Availability,
     command_count: u64,
-    failure: Option<(Finding, ViolationKind)>,
+    failure: Option<Failure>,
+    /// When the command first succeeded.
+    succeeded_at: Option<Time>,
+    /// Whether there were new clients, and no replay has run without them.
+    may_be_repaired: bool,
 }
 
+type Failure = (Finding, ViolationKind);
+
 impl Check for FinalCommandSucceeds {
-    hears!(HistoryEvent, ServiceEvent);
+    hears!(KernelEvent, HistoryEvent, ServiceEvent);
     compares!(|check| check.command_count);
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.availability.observe(observed);
+        self.may_be_repaired |= starts_phase(observed, "new_clients");
         let Some(ServiceEvent::FinalCommandEnded { failure, output }) = observed.get() else {
             return Ok(());
         };
         self.command_count += 1;
         if failure.is_empty() {
+            self.succeeded_at.get_or_insert(observed.at);
             return Ok(());
         }
         let (cause, kind) = match self.availability.unanswered.get(&observed.host) {
@@ -57,6 +72,26 @@ impl Check for FinalCommandSucceeds {
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
         Some(self.failure.clone()?.1)
+    }
+
+    fn needed_control_run(&self, _: &CheckView<'_>) -> Option<ControlRun> {
+        let has_passed = self.succeeded_at.is_some() && self.failure.is_none();
+        (has_passed && self.may_be_repaired).then_some(ControlRun::WithoutNewClients)
+    }
+
+    fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
+        Some(Box::new(self.failure.clone()))
+    }
+
+    fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
+        self.may_be_repaired = false;
+        let Ok(failure) = result.downcast::<Option<Failure>>() else { return };
+        self.failure = failure.map(|(mut finding, mut kind)| {
+            finding.text.push_str(MASKED_REMARK);
+            // The times of a control run mean nothing in this run's timeline.
+            kind.timed_out_at_ns = kind.timed_out_at_ns.and(self.succeeded_at);
+            (finding, kind)
+        });
     }
 
     fn evidence(&self, _: &CheckView<'_>) -> CheckEvidence {

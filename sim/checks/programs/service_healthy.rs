@@ -18,8 +18,8 @@ use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, Observed
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};
 use seed::internal::{
-    ControlResult, ControlRun, ProbeStage, RENEWED_LOAD_PHASE, RenewedLoad, ServiceEvent,
-    format_seconds,
+    ControlResult, ControlRun, INSPECTION_PHASE, ProbeStage, RENEWED_LOAD_PHASE, RenewedLoad,
+    ServiceEvent, format_seconds,
 };
 use seed::registry::CheckDefinition;
 
@@ -54,7 +54,8 @@ struct ServiceHealthy {
     settle_ns: Time,
     ignores_recovery: bool,
     log: OperationLog,
-    /// False before the load, and in the final command, which are retried until they succeed.
+    /// False before the load, in the inspection and in the final command, which are retried until
+    /// they succeed.
     is_judging: bool,
     is_after_final_fault: bool,
     runs_commands: bool,
@@ -265,8 +266,10 @@ impl Check for ServiceHealthy {
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
         match observed.get() {
-            Some(KernelEvent::Phase { name: "load" }) => self.is_judging = true,
-            Some(KernelEvent::Phase { name: "final_command" }) => self.is_judging = false,
+            Some(KernelEvent::Phase { name: "load" | "new_clients" }) => self.is_judging = true,
+            Some(KernelEvent::Phase { name: INSPECTION_PHASE | "final_command" }) => {
+                self.is_judging = false
+            }
             Some(KernelEvent::Phase { name: "blackout" }) => self.is_after_final_fault = true,
             Some(KernelEvent::Phase { name: RENEWED_LOAD_PHASE }) => {
                 self.renewed = Some(Vec::new())

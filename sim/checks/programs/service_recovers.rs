@@ -47,6 +47,8 @@ struct Unserved {
     host: usize,
     at_ns: Time,
     is_after_read_back: bool,
+    /// The hosts that were cut off from the rest, if any.
+    cut_off_hosts: Option<String>,
     why: String,
     excuse: Option<Excuse>,
 }
@@ -85,6 +87,9 @@ struct ServiceRecovers {
     /// When the first new client started.
     probed_at: Option<Time>,
     is_after_read_back: bool,
+    cut_off_hosts: Option<String>,
+    /// The first replica that new writes did not reach, and when the client gave up on it.
+    stuck_replica: Option<(Finding, Time)>,
     served_count: u64,
     /// By the client's host.
     load: BTreeMap<usize, LoadRecord>,
@@ -209,15 +214,23 @@ impl Check for ServiceRecovers {
                     host: observed.host,
                     at_ns: observed.at,
                     is_after_read_back: self.is_after_read_back,
+                    cut_off_hosts: self.cut_off_hosts.clone(),
                     why: why.clone(),
                     excuse: if *may_be_idle { Some(Excuse::Idle) } else { own_failure },
                 });
+            }
+            Some(ServiceEvent::CutOff { hosts }) => self.cut_off_hosts = Some(hosts.clone()),
+            Some(ServiceEvent::Reconnected) => self.cut_off_hosts = None,
+            Some(ServiceEvent::ReplicaStuck { why }) => {
+                let finding = Finding::on_host(observed.host, why.clone());
+                self.stuck_replica.get_or_insert((finding, observed.at));
             }
             Some(ServiceEvent::FirstStartUnserved { why }) => {
                 self.unserved_first_start.get_or_insert(Unserved {
                     host: observed.host,
                     at_ns: observed.at,
                     is_after_read_back: false,
+                    cut_off_hosts: None,
                     why: why.clone(),
                     excuse: None,
                 });
@@ -242,18 +255,30 @@ impl Check for ServiceRecovers {
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
-        let Some(Unserved { host, is_after_read_back, why, .. }) = self.first_failure() else {
-            return Conclusion::Holds;
+        let Some(failure @ Unserved { host, why, .. }) = self.first_failure() else {
+            let stuck = self.stuck_replica.clone();
+            return stuck.map_or(Conclusion::Holds, |(finding, _)| Conclusion::Violated(finding));
         };
-        let when = if *is_after_read_back { "the read-back" } else { "all faults were healed" };
+        let when = match &failure.cut_off_hosts {
+            Some(hosts) => format!("from the majority, with only {hosts} cut off"),
+            None if failure.is_after_read_back => "after the read-back".into(),
+            None => "after all faults were healed".into(),
+        };
         let client = view.host_name(*host);
-        let text = format!("no service after {when}; a new client on {client} {why}");
+        let text = format!("no service {when}; a new client on {client} {why}");
         Conclusion::Violated(Finding::on_host(*host, text))
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        let failure = self.first_failure()?;
-        let code = if failure.is_after_read_back { "after_read_back" } else { "after_heal" };
+        let Some(failure) = self.first_failure() else {
+            let (_, at_ns) = self.stuck_replica.as_ref()?;
+            return Some(ViolationKind::new("replica_stuck").timed_out_at(*at_ns));
+        };
+        let code = match failure.cut_off_hosts {
+            Some(_) => "minority_cut_off",
+            None if failure.is_after_read_back => "after_read_back",
+            None => "after_heal",
+        };
         Some(ViolationKind::new(code).timed_out_at(failure.at_ns))
     }
 

@@ -7,12 +7,13 @@ use host::NoteKind;
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
-use seed::event::ClientEvent;
+use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::format_seconds;
+use seed::internal::{INSPECTION_PHASE, format_seconds};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
+use crate::common::phase::starts_phase;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "has no metrics; notes the hosts that no client of a program contacted, and warns if nothing \
@@ -30,6 +31,8 @@ struct Unchecked {
     has_client_commands: bool,
     /// When the first write since the last acknowledged one was attempted.
     unacknowledged_since: Option<Time>,
+    /// The note on uncontacted hosts, if an inspection has since contacted them only to compare them.
+    note_before_inspection: Option<String>,
 }
 
 impl Unchecked {
@@ -62,7 +65,7 @@ impl Unchecked {
 }
 
 impl Check for Unchecked {
-    hears!(ClientEvent, HistoryEvent);
+    hears!(KernelEvent, ClientEvent, HistoryEvent);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         self.lacks_recovery_check =
@@ -70,7 +73,14 @@ impl Check for Unchecked {
         Ok(())
     }
 
-    fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
+    fn observe(
+        &mut self,
+        observed: &ObservedEvent<'_>,
+        view: &CheckView<'_>,
+    ) -> Result<(), Finding> {
+        if starts_phase(observed, INSPECTION_PHASE) {
+            self.note_before_inspection = self.uncontacted_hosts(view);
+        }
         self.has_client_commands |=
             matches!(observed.get(), Some(ClientEvent::Invoked { kind: "run", .. }));
         match observed.get() {
@@ -95,9 +105,9 @@ impl Check for Unchecked {
             return evidence;
         }
         let note = |kind, text| RunNote::new(kind, view.now(), view.host_name(0), text);
-        evidence
-            .notes
-            .extend(self.uncontacted_hosts(view).map(|text| note(NoteKind::Unchecked, text)));
+        let uncontacted =
+            self.note_before_inspection.clone().or_else(|| self.uncontacted_hosts(view));
+        evidence.notes.extend(uncontacted.map(|text| note(NoteKind::Unchecked, text)));
         if self.lacks_recovery_check {
             evidence.notes.push(note(NoteKind::Warning, self.recovery_warning(view)));
         }

@@ -22,12 +22,22 @@ pub struct Request {
     pub input: Datum,
     /// Whether it is a Kafka `assign` that rewinds its partitions.
     pub seeks_to_beginning: bool,
+    /// Tells the connections of a built-in client apart. One may be stale while another works.
+    #[doc(hidden)]
+    pub connection: u64,
 }
 
 impl Request {
     /// A request by an unnamed process.
     pub fn new(f: &str, key: Option<Datum>, input: Datum) -> Request {
-        Request { process: String::new(), f: f.to_string(), key, input, seeks_to_beginning: false }
+        Request {
+            process: String::new(),
+            f: f.to_string(),
+            key,
+            input,
+            seeks_to_beginning: false,
+            connection: 0,
+        }
     }
 
     /// Whether the request only reads or consumes data.

@@ -8,12 +8,14 @@
 //! which hosts. `service` adds the phases in which new clients must be served.
 
 mod clients;
+mod cut_off;
 mod faults;
 mod long_load;
 mod phases;
 mod service;
 mod stall;
 mod supervision;
+mod timing_probe;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +38,7 @@ use crate::internal::{FirstStart, ProbeStage};
 use crate::isolation::Isolator;
 use crate::model::files::SurvivorsByHost;
 use crate::observe::RunObservers;
-use crate::outcome::{FailureClass, Violation};
+use crate::outcome::{FailureClass, ServiceTimes, Violation};
 use crate::panics::catch_node_panic;
 use crate::plan::{DrawnFault, FiredFault, SkippedOps, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
@@ -44,7 +46,7 @@ use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::workload::WorkloadRun;
-use crate::world::{EngineEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
+use crate::world::{EngineEvent, GuessEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use clients::RunningClients;
 use long_load::LoadLimit;
 use stall::SuspectedDeadlock;
@@ -124,6 +126,8 @@ pub(crate) struct EngineConfig {
     pub recorded_final_loss: Option<SurvivorsByHost>,
     /// Whether new clients must be served after the heal and after the read-back.
     pub probes_service: bool,
+    /// The nodes that stay cut off while the first new clients run. Empty in most runs.
+    pub cut_off_nodes: Vec<usize>,
     /// Whether the run watches jobs and workers at its end.
     pub watches_jobs: bool,
     /// Set in a control run that ends with this load.
@@ -134,6 +138,8 @@ pub(crate) struct EngineConfig {
     pub skips_load: bool,
     /// Set in a control run for clients that cannot start twice.
     pub first_start: Option<FirstStart>,
+    /// Whether the run ends as soon as its [`ServiceTimes`] are known.
+    pub is_timing_probe: bool,
     /// Whether the run ends as soon as a write is acknowledged.
     pub ends_at_first_write: bool,
     pub operation_mask: Arc<SkippedOps>,
@@ -184,6 +190,8 @@ pub(crate) struct EngineReport {
     pub completed_all_phases: bool,
     /// The reasons why workloads of a completed run tested nothing.
     pub untested_reasons: Vec<String>,
+    /// Complete only in a timing probe.
+    pub service_times: ServiceTimes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,10 +218,16 @@ enum RunPhase {
     AwaitBlockedClients {
         load_ended_at: Time,
     },
+    /// New clients run while a minority is cut off. The cut has this index among the faults.
+    CutOff {
+        entry: usize,
+    },
     /// New clients start once the hosts are ready.
     AwaitHosts {
         started_at: Time,
     },
+    /// The clients read what they have written, before any of them writes again.
+    Inspection,
     Probe(ProbeStage),
     Settle {
         started_at: Time,
@@ -327,6 +341,11 @@ impl Engine {
                 self.run_fault_follow_up(at, plan_entry, action_number)
             }
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
+            EngineEvent::LeaderGuessed { host } => {
+                self.note_new_guess(at);
+                let mut world = self.run_handle.world();
+                self.run_handle.emit_event(&mut world, host, &GuessEvent::LeaderGuessed);
+            }
             EngineEvent::AdvancePhase => {
                 self.boot_waiting_hosts();
                 self.advance_phase_if_done()
@@ -413,6 +432,9 @@ impl Engine {
     /// Fires the planned faults whose metric condition holds, and sets the time of the next
     /// evaluation.
     fn poll_conditional_faults(&mut self, now: Time) {
+        if self.config.is_timing_probe {
+            return self.poll_timing_probe(now);
+        }
         let any_waiting =
             self.run_handle.history().fire_conditional_faults(&mut self.run_handle.world());
         let interval = CONDITION_POLL_NS.max((now - self.load_started_at) / 100);

@@ -197,6 +197,7 @@ pub struct History {
     /// excluded from metrics.
     pub(crate) in_prepare_phase: bool,
     pub(crate) acked_op_count: u64,
+    pub(crate) first_ack_at: Option<Time>,
     /// The operations that have ended, with any outcome.
     pub(crate) finished_op_count: u64,
     /// How often a new client was served.
@@ -269,6 +270,11 @@ impl History {
         if self.triggers_armed && self.may_trigger(subscribers) {
             self.fire_matching_triggers(world, host, event, event_name);
         }
+        if let Some(guess) = &mut world.env.leader_guess
+            && event.printed_line().is_some_and(|line| guess.on_line(now, host, line))
+        {
+            world.env.scheduler.schedule_in(0, EngineEvent::LeaderGuessed { host });
+        }
         if world.env.sites.watches(host) {
             sites::visit_event_site(&mut world.env, host, event);
         }
@@ -329,6 +335,7 @@ impl History {
                     world.env.termination.request_stop();
                 }
                 self.acked_op_count += 1;
+                self.first_ack_at.get_or_insert(world.now());
                 if self.triggers_armed && !is_redundant {
                     self.idle_meter.on_acknowledgement(world.now());
                 }

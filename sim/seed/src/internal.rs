@@ -17,6 +17,7 @@ pub use crate::escape::report_escape;
 pub use crate::fault::properties::{Facility, FaultProperties, Onset};
 pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
+pub use crate::outcome::ServiceTimes;
 pub use crate::panics::{
     exit_process, is_node_code_running, locate_caught_panics, propagate_caught_panic,
     restore_panic_hook,
@@ -27,8 +28,9 @@ pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{
-    aimable_fault_kinds, charges_computation, ci_weight, costs_of_run, costs_of_seed, costs_path,
-    explicit_settings, groups_by_host, node_settings, with_costs, with_sites, workload_settings,
+    aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
+    costs_of_seed, costs_path, explicit_settings, groups_by_host, node_settings, with_costs,
+    with_sites, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;
@@ -47,6 +49,8 @@ pub const PROGRAM_EXIT_KIND: &str = "exit";
 /// When a new client must be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeStage {
+    /// When the other faults have ended. Only some seeds of `check.majority_serves` have it.
+    WithMinorityCutOff,
     /// After all faults are healed, and before the final fault.
     AfterHeal,
     AfterReadBack,
@@ -132,6 +136,10 @@ pub struct RenewedLoad {
 
 /// The name of the phase of a [`RenewedLoad`].
 pub const RENEWED_LOAD_PHASE: &str = "renewed_load";
+/// The name of the phase of [`ProbeStage::WithMinorityCutOff`].
+pub const CUT_OFF_PHASE: &str = "minority_cut_off";
+/// The name of the phase in which the clients read after the heal, before any new write.
+pub const INSPECTION_PHASE: &str = "inspection";
 /// The name of the phase in which some seeds continue their load for minutes.
 pub const SOAK_PHASE: &str = "soak";
 
@@ -173,6 +181,18 @@ host::events! {
             may_be_idle: bool,
             /// Set for the user's own command, which may be unable to start a second time.
             failure: Option<ProbeFailure> = untold,
+        } => Story, "{why}";
+        /// A minority of the nodes is cut off, and the rest must serve.
+        CutOff = "minority_cut_off" {
+            /// Their names.
+            hosts: String,
+        } => Story, "{hosts} cut off from the other nodes until those serve new clients";
+        /// That cut has ended.
+        Reconnected = "minority_reconnected" => Story, "is no longer cut off";
+        /// A replica differs from another, and new writes do not reach it.
+        ReplicaStuck = "replica_stuck" {
+            /// What the client saw.
+            why: String,
         } => Story, "{why}";
         /// The first start of a client's command came after the heal, and none of its writes was
         /// acknowledged.

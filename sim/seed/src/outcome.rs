@@ -190,6 +190,16 @@ impl Outcome {
     }
 }
 
+/// What a run shows of the speed of its service.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ServiceTimes {
+    /// From the start of the load phase to its first acknowledgement.
+    pub first_ack_ns: Option<Time>,
+    /// With `guess_leader`: from the first fault until the guess moved.
+    pub failover_ns: Option<Time>,
+}
+
 /// A run's outcome together with its evidence.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -214,6 +224,9 @@ pub struct OutcomeWithEvidence {
     pub(crate) has_failed_setup: bool,
     /// How often a new client was served.
     pub(crate) served_count: u64,
+    /// The result of a timing probe.
+    #[doc(hidden)]
+    pub service_times: ServiceTimes,
     /// What survived the final power loss.
     #[doc(hidden)]
     pub final_loss: FinalLoss,

@@ -20,7 +20,7 @@ use crate::fault::Fault;
 use crate::fault::properties::FaultProperties;
 use crate::readiness::ReadinessCondition;
 use crate::workload::Workload;
-use crate::world::DiskEvent;
+use crate::world::{DiskEvent, GuessEvent};
 
 /// Unparsed parameter values, by key. The valid keys are the `fields` of the [`Definition`].
 pub type Params = BTreeMap<String, String>;
@@ -203,7 +203,8 @@ impl Definition<Arc<dyn Workload>> {
 
 /// The events that a trigger can wait for in any scenario.
 pub(crate) fn simulator_event_names() -> impl Iterator<Item = &'static str> {
-    KernelEvent::WORDS.iter().chain(DiskEvent::NAMES).chain(ClientEvent::WORDS).copied()
+    let events = [KernelEvent::WORDS, DiskEvent::NAMES, ClientEvent::WORDS, GuessEvent::WORDS];
+    events.into_iter().flatten().copied()
 }
 
 fn parse_settings<S: Settings>(params: &Params) -> ResultOrParamError<S> {

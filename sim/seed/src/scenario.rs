@@ -330,6 +330,10 @@ impl Scenario {
         ));
         let (workloads, workload_settings): (Vec<_>, _) = workloads.into_iter().unzip();
         faults::validate_client_targets(r, &faults, &workloads);
+        faults::validate_guess_triggers(r, &faults, keys.top_level.guess_leader);
+        if keys.check.majority_serves {
+            checks::validate_majority_serves(r, &checks, cluster.hosts);
+        }
         let has_name_faults = faults::has_name_faults(registry, &faults);
         for name in workloads.iter().filter_map(|workload| workload.required_check()) {
             checks::add_check(r, registry, &mut checks, "workload", name);
@@ -384,6 +388,7 @@ impl Scenario {
             workload_settings,
             defaulted_keys,
             records_sites: false,
+            is_timing_probe: false,
             costs: Arc::default(),
         }))
     }

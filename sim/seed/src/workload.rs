@@ -114,6 +114,16 @@ pub trait WorkloadRun: Send + Sync {
     fn untested(&self) -> Option<String> {
         None
     }
+    /// Whether the workload has an `inspect`.
+    #[doc(hidden)]
+    fn has_inspection(&self) -> bool {
+        false
+    }
+    /// Reads after the heal, before any client writes again.
+    #[doc(hidden)]
+    fn inspect(self: Arc<Self>, _client: Client) -> ClientFuture {
+        Box::pin(async {})
+    }
     /// Restarts a client, and completes when it has been served or has given up.
     #[doc(hidden)]
     fn probe_service(self: Arc<Self>, _client: Client, _stage: ProbeStage) -> ClientFuture {
@@ -175,6 +185,7 @@ pub struct Client {
     pub(crate) must_be_served: bool,
     pub(crate) first_start: Option<FirstStart>,
     pub(crate) is_renewed: bool,
+    pub(crate) cut_off_hosts: Vec<String>,
 }
 
 /// Lets [`WorkloadRun::untested`] distinguish a workload that faults starved from one that could
@@ -213,6 +224,7 @@ impl Client {
             must_be_served: false,
             first_start: None,
             is_renewed: false,
+            cut_off_hosts: Vec::new(),
         }
     }
 
@@ -244,6 +256,22 @@ impl Client {
     #[doc(hidden)]
     pub fn is_load_renewed(&self) -> bool {
         self.is_renewed
+    }
+
+    /// The nodes that are cut off from the others in [`ProbeStage::WithMinorityCutOff`].
+    #[doc(hidden)]
+    pub fn cut_off_hosts(&self) -> &[String] {
+        &self.cut_off_hosts
+    }
+
+    /// Whether any node has just got an injected error. An error reply may then mean anything. Only
+    /// what a client records may depend on this, not what it sends.
+    #[doc(hidden)]
+    pub fn has_recent_injected_error(&self) -> bool {
+        self.run_handle.try_world().is_some_and(|world| {
+            let hosts = &world.env.hosts;
+            hosts.node_indices().any(|host| hosts[host].has_recent_injected_error(world.now()))
+        })
     }
 
     /// Whether the seed's soak has begun. Its operations are limited, so the client should pace them.

@@ -101,6 +101,7 @@ mod tests {
         let operation = |n| FinishedOperation {
             host: 1,
             class: OperationClass::Write,
+            connection: 0,
             invoked_ns: n,
             ended_ns: n,
             ending: if fails(n) { Ending::Error } else { Ending::Answered },

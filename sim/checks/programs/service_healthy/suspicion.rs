@@ -17,7 +17,8 @@ const STARTED_NS_MIN: Time = 2_000_000_000;
 pub(super) struct QuietPeriod {
     /// The number of fault periods before it.
     index: usize,
-    working_streams: Vec<Stream>,
+    /// Each with its connection.
+    working_streams: Vec<(Stream, u64)>,
     /// The first operation with the worst ending, among those that a success in their stream precedes.
     /// What fails before any success may have met a stale connection, or a server that is starting.
     pub suspect: Option<FinishedOperation>,
@@ -35,10 +36,12 @@ impl QuietPeriod {
         if self.index != faults.len() {
             *self = QuietPeriod { index: faults.len(), ..QuietPeriod::default() };
         }
-        let is_working = self.working_streams.iter().any(|stream| proves(*stream, operation));
+        let own = self.working_streams.iter().filter(|(_, it)| *it == operation.connection);
+        let is_working = own.into_iter().any(|(stream, _)| proves(*stream, operation));
         if operation.ending == Ending::Answered {
             self.answered_count += 1;
-            self.working_streams.extend((!is_working).then_some((operation.host, operation.class)));
+            let stream = (operation.host, operation.class);
+            self.working_streams.extend((!is_working).then_some((stream, operation.connection)));
         } else if is_working {
             self.failed_count += 1;
             if self.suspect.as_ref().is_none_or(|it| it.ending < operation.ending) {

@@ -69,6 +69,9 @@ impl Engine {
         let boot = hosts[host].boot_number();
         let name = hosts[host].name().to_string();
         let members = hosts.members(host);
+        let is_cut = matches!(self.phase, super::RunPhase::CutOff { .. });
+        let cut_off = self.config.cut_off_nodes.iter().filter(|_| is_cut);
+        let cut_off_hosts = cut_off.map(|node| hosts[*node].name().to_string()).collect();
         drop(world);
         let (workload, first) = self.config.client_workloads[number].clone();
         let client = Client {
@@ -83,6 +86,7 @@ impl Engine {
             load_duration: Duration::from_nanos(self.config.load_phase_ns),
             scenario_duration: self.config.scenario_duration,
             must_be_served: self.config.probes_service,
+            cut_off_hosts,
             first_start: self.config.first_start,
             is_renewed: matches!(self.phase, super::RunPhase::RenewedLoad(_)),
         };

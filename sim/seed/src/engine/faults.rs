@@ -192,6 +192,19 @@ pub(super) fn named_targets(entry: &FaultPlanEntry, world: &World) -> Option<Vec
     names.iter().map(|name| world.env.hosts.index_of(name)).collect()
 }
 
+/// The guessed leader, if the run guesses and no node reports roles. While that host is down, or the
+/// traffic shows none, any live host is as good a guess.
+fn guess_leader(
+    control: &FaultControl<'_>,
+    history: &crate::history::History,
+    live: &[usize],
+) -> Option<usize> {
+    let guess = control.world.env.leader_guess.as_ref().filter(|_| !history.had_leader)?;
+    let mut rng = control.repeatable_rng("guess");
+    let any = || live.get(rng.below(live.len().max(1) as u64) as usize).copied();
+    guess.leader().filter(|host| live.contains(host)).or_else(any)
+}
+
 /// Resolves a selector to hosts, using the current state of the cluster.
 fn select_hosts(
     control: &mut FaultControl<'_>,
@@ -210,6 +223,7 @@ fn select_hosts(
         .copied()
         .filter(|h| has_role(h, "leader"))
         .max_by_key(|h| history.role_since[*h]);
+    let leader = leader.or_else(|| guess_leader(control, history, &live));
     let sample = |control: &mut FaultControl<'_>, mut candidates: Vec<usize>, count: usize| {
         let mut out = Vec::new();
         while out.len() < count && !candidates.is_empty() {

@@ -84,6 +84,12 @@ impl Engine {
             RunPhase::AwaitBlockedClients { load_ended_at } => {
                 self.poll_blocked_clients(now, load_ended_at)
             }
+            RunPhase::CutOff { entry } if clients_left == 0 => {
+                self.finish_cut_off_phase(now, entry)
+            }
+            RunPhase::Inspection if clients_left == 0 => {
+                self.start_probe(now, ProbeStage::AfterHeal)
+            }
             RunPhase::AwaitHosts { started_at } => self.poll_hosts(now, started_at),
             RunPhase::Probe(stage) if clients_left == 0 => self.finish_probe(now, stage),
             RunPhase::FinalCommand if clients_left == 0 => self.await_stable_hosts(now),

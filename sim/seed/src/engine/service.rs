@@ -7,7 +7,7 @@ use host::unit::nanos;
 use super::{Engine, LIVENESS_POLL_NS, RunPhase};
 use crate::Time;
 use crate::blocked::describe_host;
-use crate::internal::{OpenRequest, ProbeStage, ServiceEvent};
+use crate::internal::{INSPECTION_PHASE, OpenRequest, ProbeStage, ServiceEvent};
 
 /// A client whose request is this old at the end of the load may be blocked for good.
 const BLOCKED_MIN_NS: Time = 1_000_000_000;
@@ -51,6 +51,9 @@ impl Engine {
     /// Gives blocked clients `settle` to time out or to get their response. The other clients
     /// continue meanwhile, so that the final fault still finds recent writes.
     pub(super) fn poll_blocked_clients(&mut self, now: Time, load_ended_at: Time) {
+        if !self.config.cut_off_nodes.is_empty() {
+            return self.start_cut_off_phase(now);
+        }
         if self.run_handle.world().run_status.unfinished_clients() > 0 {
             let blocked = self.blocked_clients(now, load_ended_at);
             if !blocked.is_empty() && now < load_ended_at + self.config.settle_phase_ns {
@@ -86,7 +89,21 @@ impl Engine {
         }
         self.report_crash_loop("after all faults were healed");
         self.report_unready_host("after all faults were healed");
-        self.start_probe(now, ProbeStage::AfterHeal);
+        self.start_inspection(now);
+    }
+
+    /// Lets the clients look for damage, which the next write or restart may repair.
+    fn start_inspection(&mut self, now: Time) {
+        let mut numbers = self.config.load_clients.clone();
+        numbers.retain(|number| self.config.client_workloads[*number].0.has_inspection());
+        let is_replaced =
+            self.config.renewed_load.is_some_and(|load| load.stage == ProbeStage::AfterHeal);
+        if numbers.is_empty() || is_replaced {
+            return self.start_probe(now, ProbeStage::AfterHeal);
+        }
+        self.enter_phase(RunPhase::Inspection, INSPECTION_PHASE);
+        self.start_clients(numbers, |workload, client| workload.inspect(client));
+        self.advance_phase_at(now);
     }
 
     /// Whether a host with a readiness condition is booting, or is running and not ready.
@@ -113,6 +130,7 @@ impl Engine {
         self.start_clients(
             numbers,
             match stage {
+                ProbeStage::WithMinorityCutOff => unreachable!("that stage has its own phase"),
                 ProbeStage::AfterHeal => {
                     |it, client| it.probe_service(client, ProbeStage::AfterHeal)
                 }

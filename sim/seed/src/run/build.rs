@@ -8,7 +8,7 @@ use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
 use crate::world::{Computation, HostNames, Supervisor};
-use crate::world::{Env, Faults, OptionalObserver, SiteLog, World};
+use crate::world::{Env, Faults, LeaderGuess, OptionalObserver, SiteLog, World};
 
 /// The initial wall-clock time: 2026-01-01T00:00:00Z.
 const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
@@ -40,6 +40,7 @@ pub(super) fn build_world(
     if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
         env.sites = SiteLog::recording(nodes, options.trace == Trace::Full);
     }
+    env.leader_guess = details.keys.top_level.guess_leader.then(|| LeaderGuess::new(nodes));
     env.scenario_names = details.names.for_programs(&streams);
     env.memory_bytes_max = Some(scenario.limits.memory.0);
     env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;

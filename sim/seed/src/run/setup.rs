@@ -16,6 +16,8 @@ use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
 use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
+/// In the other seeds, no write comes between the heal and the clients' look at the replicas.
+const CUT_OFF_PPM: u32 = 500_000;
 const SEEDS_PER_SOAK: u64 = 20;
 /// A soak is expensive to replay. This seed comes late in a search of 20 runs, so few runs are derived from it.
 const SOAK_SEED: u64 = 18;
@@ -158,9 +160,11 @@ pub(super) fn build_run_setup(
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
+        cut_off_nodes: sample_cut_off_nodes(scenario, details, options),
         is_control_run: false,
         skips_load: false,
         first_start: None,
+        is_timing_probe: details.is_timing_probe,
         ends_at_first_write: false,
         final_fault: sample_final_fault(scenario, details, options.seed),
         recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),
@@ -196,6 +200,16 @@ fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> Fina
     let chance = details.keys.check.final_fault_chance;
     let has_fault = RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0);
     if has_fault { scenario.settings_for_checks().final_fault } else { FinalFault::None }
+}
+
+/// The largest minority, in the seeds in which `check.majority_serves` cuts one off.
+fn sample_cut_off_nodes(scenario: &Scenario, details: &Details, options: &Options) -> Vec<usize> {
+    let mut rng = RandomStreams::new(options.seed).stream("cut off", 0, 0);
+    if !details.keys.check.majority_serves || !rng.chance(CUT_OFF_PPM) {
+        return Vec::new();
+    }
+    let nodes = scenario.cluster.hosts;
+    rng.sample_distinct(nodes, (nodes - 1) / 2).into_iter().map(|node| node as usize).collect()
 }
 
 /// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by

@@ -198,6 +198,9 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
                 config.final_fault = FinalFault::None;
             }
         }
+        if !has_faults || config.first_start.is_some() {
+            config.cut_off_nodes.clear();
+        }
         if config.has_late_clients() {
             // Their only start comes before the read-back.
             config.read_back_check_name = None;

@@ -157,6 +157,7 @@ pub(super) fn build_outcome(
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
         has_failed_setup: history.readiness.has_failed,
         served_count: history.served_count,
+        service_times: report.service_times,
         final_loss: FinalLoss(report.final_loss),
         series: Arc::new(std::mem::take(&mut world.env.series)),
         breakdown,
@@ -222,6 +223,7 @@ fn collect_evidence(
     let mut drawn = faults.iter().filter_map(FaultPlanEntry::as_sampled);
     if let Some(fault) = drawn.find(|fault| wants_leader(&fault.on))
         && !history.had_leader
+        && world.env.leader_guess.is_none()
     {
         let node = &scenario.cluster.node.0;
         evidence.vacuity_reasons.push(format!(

@@ -83,6 +83,20 @@ pub(super) fn extend_default_settle(
     }
 }
 
+/// Rejects a `check.majority_serves` that would test nothing.
+pub(super) fn validate_majority_serves(
+    r: &mut SettingsReader<'_>,
+    checks: &[CheckUse],
+    host_count: u64,
+) {
+    let key = "check.majority_serves";
+    if host_count < 3 {
+        r.add_problem(key, "a cluster has a minority only with 3 hosts or more");
+    } else if checks.iter().all(|check| check.word != "service_recovers") {
+        r.add_problem(key, "this needs new clients; set `check.service_recovers = true`");
+    }
+}
+
 /// Adds the check `name`, which the setting `key` asks for, unless it is listed.
 pub(super) fn add_check(
     r: &mut SettingsReader<'_>,

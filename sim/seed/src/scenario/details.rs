@@ -32,6 +32,8 @@ pub(crate) struct Details {
     pub defaulted_keys: BTreeSet<String>,
     /// Whether runs report their sites even without an aim.
     pub records_sites: bool,
+    /// Whether runs end once they know how fast the service starts and fails over.
+    pub is_timing_probe: bool,
     /// Whether any fault acts on lookups or addresses.
     pub has_name_faults: bool,
     /// What its runs have measured, if they charge computation. Copies of the scenario share it.
@@ -122,6 +124,12 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
     if let Some(aim) = aim {
         details.keys.top_level.aim = aim.clone();
     }
+    scenario.clone().with_details(details)
+}
+
+/// A copy of `scenario` whose runs end as soon as their `service_times` are known.
+pub fn as_timing_probe(scenario: &Scenario) -> Scenario {
+    let details = Details { is_timing_probe: true, ..Details::clone(&scenario.details()) };
     scenario.clone().with_details(details)
 }
 

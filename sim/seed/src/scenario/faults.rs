@@ -12,7 +12,7 @@ use crate::plan::{FaultEntry, Selector, Swarm, Timing, client_index};
 use crate::registry::{Params, Registry, simulator_event_names};
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
-use crate::world::DiskEvent;
+use crate::world::{DiskEvent, GuessEvent};
 
 /// `config` has the node's settings.
 pub(super) fn read_faults(
@@ -82,6 +82,26 @@ fn why_never_recorded(
         node.word,
         if events.is_empty() { "no events" } else { &events }
     ))
+}
+
+/// Rejects a trigger that waits for a guess which the run does not make.
+pub(super) fn validate_guess_triggers(
+    r: &mut SettingsReader<'_>,
+    entries: &[FaultEntry],
+    guesses_leader: bool,
+) {
+    let awaits_guess = |entry: &FaultEntry| {
+        let event = entry.timing.source().and_then(TriggerSource::required_event);
+        event.is_some_and(|event| GuessEvent::WORDS.contains(&event))
+    };
+    // An invalid entry is missing from its list, which shifts the others.
+    if let Some(index) = entries.iter().position(awaits_guess)
+        && !guesses_leader
+        && r.problems.is_empty()
+    {
+        let text = "this event needs `guess_leader = true` at the top level";
+        r.add_problem(&format!("fault.{index}.when.event"), text);
+    }
 }
 
 pub(super) fn has_name_faults(registry: &Registry, entries: &[FaultEntry]) -> bool {

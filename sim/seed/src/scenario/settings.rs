@@ -51,6 +51,10 @@ host::settings! {
         /// Adds the check `service_recovers`: after all faults are healed, and again after the
         /// read-back, a newly started client must get a write acknowledged.
         service_recovers: bool = "off";
+        /// With `service_recovers`: in half of the seeds, a minority of the nodes is cut off from the
+        /// rest when the other faults end, and the rest must serve new clients. A client command
+        /// gets their names in `WAVETANK_CUT_OFF`, and must be able to use another host.
+        majority_serves: bool = "off";
         /// Adds the check `service_healthy`: requests must not fail without faults, nor more often after
  /// them than without. The run also watches jobs and services with a restart policy for 60 s at its end, and some seeds
  /// soak.
@@ -79,6 +83,10 @@ host::settings! {
         /// load phase does not always end at the same point of a periodic flush. The default for
         /// programs is 25%.
         duration_jitter: Ratio = "0%";
+        /// Guesses the leader from what the nodes log or send, for the targets `leader` and
+        /// `follower` and the event `leader_guessed`. The targets prefer a role that a node has
+        /// reported. No check or metric sees the guess.
+        guess_leader: bool = "off";
         /// The faults that a search has added to a seed. The command that replays a failure of a
         /// search sets it.
         aim: Aim = "";

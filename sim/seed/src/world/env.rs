@@ -10,6 +10,7 @@ use host::{DigestInputBuffer, NoteKind};
 
 use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
+use super::leader_guess::LeaderGuess;
 use super::observation::{OptionalObserver, current_wake_cause};
 use super::outbox::KernelEventOutbox;
 use super::scheduler::Scheduler;
@@ -40,6 +41,8 @@ pub(crate) struct Env {
     pub scheduler: Scheduler,
     pub faults: Faults,
     pub sites: SiteLog,
+    /// `None` unless the scenario has `guess_leader`.
+    pub leader_guess: Option<LeaderGuess>,
     pub stats: RunStats,
     pub series: SeriesRecorder,
     pub termination: RunStopState,
@@ -79,6 +82,7 @@ impl Env {
             hosts,
             scheduler,
             faults,
+            leader_guess: None,
             sites: SiteLog::default(),
             stats: RunStats::default(),
             series,
@@ -173,6 +177,14 @@ impl Env {
         for (plan_entry, after) in self.sites.visit(now, visit, write_name) {
             // As after a rename, a replay at a fixed time must find the operation done.
             self.trigger_fault(plan_entry, visit.host, now + 1, after);
+        }
+    }
+
+    /// Tells the guess of the leader that `host` has got something to respond to.
+    #[inline]
+    pub fn note_input(&mut self, host: usize) {
+        if let Some(guess) = &mut self.leader_guess {
+            guess.on_input(self.scheduler.now(), host);
         }
     }
 

@@ -60,6 +60,9 @@ impl World {
         self.supervisor.on_start(host, self.env.now());
         self.storage.disk_mut(host).on_process_start();
         self.env.sites.on_process_start(host, boot);
+        if let Some(guess) = &mut self.env.leader_guess {
+            guess.on_process_start(self.env.scheduler.now(), host);
+        }
         self.env.hosts.request_madsim_sync();
         Some(boot)
     }
@@ -96,6 +99,7 @@ impl World {
         let Some(since) = env.hosts[host].resume() else { return };
         let ns = env.now() - since;
         env.hosts[host].extend_error_grace(since..since + ns, Time::MAX);
+        env.note_input(host);
         self.cpus.thaw(env, host);
         self.memory.extend_gc_pause(env, host, ns);
         self.cpus.continue_process(env, host);

@@ -152,6 +152,7 @@ pub(super) mod tests {
         let mut operations = Operations::default();
         for ended_ns in (10..seconds * 100).map(|n| n * 10 * MS) {
             operations.record(&FinishedOperation {
+                connection: 0,
                 host: 1,
                 class: OperationClass::Write,
                 invoked_ns: ended_ns - latency_at(ended_ns),

@@ -171,6 +171,7 @@ mod tests {
             let ending =
                 if (2_000..back_ms).contains(&ms) { Ending::Declined } else { Ending::Answered };
             let write = FinishedOperation {
+                connection: 0,
                 host: 1,
                 class: OperationClass::Write,
                 invoked_ns: ms * MS,

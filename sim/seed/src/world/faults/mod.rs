@@ -100,7 +100,11 @@ impl Faults {
         }
     }
 
+    /// The faults of scripts share one count.
     pub fn effect_count(&self, plan_entry: usize) -> u64 {
+        if plan_entry >= FIRST_SCRIPTED_ENTRY {
+            return self.scripted_effect_count;
+        }
         self.effect_counts[plan_entry]
     }
 

@@ -18,6 +18,7 @@ use crate::critical_path::with_cause;
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
+use crate::world::scheduled_event::EngineEvent;
 use crate::world::scheduler::WaitReason;
 
 /// The number of leading bytes of a message that are hashed into the digest. The indices, lengths
@@ -79,6 +80,11 @@ impl Network {
                 }
             }
             Packet::Message(_, body, _) => {
+                if let Some(guess) = &mut env.leader_guess
+                    && guess.on_arrival(now, e.peer_host, e.host)
+                {
+                    env.scheduler.schedule_in(0, EngineEvent::LeaderGuessed { host: e.host });
+                }
                 if env.sites.watches(e.host) {
                     self.visit_receive_site(env, end, bytes);
                 }

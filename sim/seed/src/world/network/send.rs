@@ -12,7 +12,7 @@ use crate::model::link::{Link as LinkModel, TransmitOutcome};
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
-use crate::world::scheduled_event::NetworkEvent;
+use crate::world::scheduled_event::{EngineEvent, NetworkEvent};
 use crate::world::scheduler::WaitReason;
 
 impl Network {
@@ -66,6 +66,12 @@ impl Network {
         class: IoClass,
         body: Chunks,
     ) -> Option<Chunks> {
+        if let Some(guess) = &mut env.leader_guess {
+            let e = &self.endpoints[end];
+            if guess.on_send(env.scheduler.now(), e.host, e.peer_host) {
+                env.scheduler.schedule_in(0, EngineEvent::LeaderGuessed { host: e.host });
+            }
+        }
         if self.active_message_fault_count > 0 && self.holds_request(env, end, class, &body) {
             return None;
         }

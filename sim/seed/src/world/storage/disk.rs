@@ -206,11 +206,11 @@ impl HostDisk {
     }
 
     /// Counts a query of the free space as an effect of `disk_full`, if space is low. A node may
-    /// then stop writing before any write fails.
+    /// then stop writing, or exit, before any write fails.
     pub fn count_space_query(&self, env: &mut Env) {
         let capacity = self.capacity_bytes();
         if self.files().free_bytes() < (capacity / 2).max(LOW_SPACE_BYTES) {
-            env.faults.count_effect(self.capacity_limits.latest_plan_entry());
+            self.count_failed_write(env, ErrorKind::StorageFull);
         }
     }
 

@@ -203,6 +203,7 @@ impl Storage {
         if !is_directory {
             env.stats.count_fsync();
         }
+        env.note_input(host);
         let scope = request.scope.clone();
         let has_succeeded = self.disks[host].finish_sync(env, request, true);
         if has_succeeded {
