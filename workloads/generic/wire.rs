@@ -32,9 +32,18 @@ pub(crate) enum ServiceResponse {
 /// A request to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ServiceRequest<'a> {
-    Put { key: &'a str, value: &'a str },
-    Get { key: &'a str },
-    Delete { key: &'a str },
+    Put {
+        key: &'a str,
+        value: &'a str,
+    },
+    Get {
+        key: &'a str,
+    },
+    Delete {
+        key: &'a str,
+    },
+    /// A command that only Redis has, and that responds like a put.
+    RedisWrite(&'a [&'a str]),
 }
 
 host::settings! {
@@ -56,6 +65,7 @@ impl WireProtocol {
                 }
                 ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
                 ServiceRequest::Delete { key } => format!("delete {key}\r\n").into(),
+                ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
             WireProtocol::Http => match request {
                 ServiceRequest::Put { key, value } => {
@@ -70,6 +80,7 @@ impl WireProtocol {
                 ServiceRequest::Delete { key } => {
                     format!("DELETE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
+                ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
         }
     }
@@ -104,6 +115,7 @@ fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
         ServiceRequest::Put { key, value } => vec!["SET", key, value],
         ServiceRequest::Get { key } => vec!["GET", key],
         ServiceRequest::Delete { key } => vec!["DEL", key],
+        ServiceRequest::RedisWrite(words) => words.to_vec(),
     };
     let frame =
         OwnedFrame::Array(words.into_iter().map(|w| OwnedFrame::BulkString(w.into())).collect());

@@ -1,10 +1,14 @@
 //! Built-in clients for a third-party service. They write and read keys in the service's protocol,
-//! and read every key back after the final fault. Each key has one writer and each value is unique.
+//! and read every key back, after the heal and after the final fault. Each value is unique.
 //!
 //! A request that got no response may have taken effect. It is recorded as `info` and is not
 //! retried. A rejected request had no effect.
 
 mod client;
+mod inspection;
+mod keys;
+mod load;
+mod mix;
 mod probe;
 mod read_back;
 mod replicas;
@@ -12,7 +16,7 @@ mod script;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -23,14 +27,17 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
-use crate::common::timing::stagger_start;
-use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::WireProtocol;
-use client::{SendOutcome, WireClient};
-use probe::{KeyUse, Probe, probe_key_index};
-use script::{Mix, Script, Step, client_key_name};
+use inspection::Divergence;
+use keys::{KeyId, RecentKeys};
+use load::ClientLoad;
+use mix::Mix;
+use probe::Probe;
 
 host::settings! {
+    /// The command that writes a key for the first and only time.
+    pub enum CreateCommand { Set = "set", Append = "append", Incr = "incr" }
+
     /// The parameters of `wire_put`.
     pub struct WirePutParams {
         /// The service's protocol. `http` uses `PUT /KEY` with the value as the body,
@@ -45,12 +52,25 @@ host::settings! {
         from: Text = "";
         /// Whether the clients use all hosts in turn, one each, instead of `to` and `from`.
         spread: bool = "off";
-        /// The number of concurrent clients. Each puts one value at a time.
+        /// The number of concurrent clients.
         clients: u64 = "4", "1..1000";
+        /// The number of requests that each client has in flight, each on its own connection. They
+        /// share the client's rate of writes.
+        in_flight: u64 = "1", "1..64";
         /// The total number of puts across all clients.
         count: u64 = "400", "1..100000000";
+        /// The number of successful requests, reads included, after which the load phase ends. With 0
+        /// there is no limit. With `swarm`, a seed with a light load thus lasts longer, and meets more
+        /// faults, than one with a heavy load.
+        ends_after: u64 = "0", "0..100000000";
         /// The number of keys that each client overwrites. With 0, each put goes to a new key.
         keys: u64 = "10", "0..1000000";
+        /// The percentage of overwrites that go to a few keys which all clients write. With `spread`,
+        /// a client that one host refuses then moves to the next. The service must order all writes.
+        shared: Ratio = "0%";
+        /// The Redis command for keys that are written only once. `append` and `incr` show a write that
+        /// is applied twice.
+        create_with: CreateCommand = "set";
         /// The percentage of puts that are followed by a read of any client's key.
         reads: Ratio = "25%";
         /// The time from the start of the load phase to the first put. Faults are already active.
@@ -63,9 +83,13 @@ host::settings! {
         deletes: Ratio = "0%";
         /// The size to which values are padded. Without padding, a value has about 6 bytes.
         value_size: Size = "0B", "0B..64MiB";
-        /// Whether each seed varies the load. `keys`, `deletes`, `value_size` and `within` are then
-        /// upper limits, and seeds add keys that are written only once, bursts, idle gaps, and
-        /// clients that send at the same moments.
+        /// With `service_recovers`: whether the hosts are replicas, which must agree after the heal. One
+        /// that does not gets a warning. With `spread`, it fails the run if new writes do not reach it.
+        compare: bool = "off";
+        /// Whether each seed varies the load. `keys`, `shared`, `in_flight`, `deletes`, `value_size`
+        /// and `within` are then upper limits, and seeds add keys that are written only once, bursts,
+        /// idle gaps, and clients that send at the same moments. With `in_flight` above 1, they also
+        /// read while writes wait, and read a write through another host.
         swarm: bool = "off";
     }
 }
@@ -79,15 +103,21 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
 
-/// In a renewed load, a client waits long enough to tell a slow reply from none.
-const RENEWED_LOAD_TIMEOUT: Duration = Duration::from_secs(11);
-
 pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
+    if params.create_with != CreateCommand::Set && params.protocol != WireProtocol::Redis {
+        return Err(format!(
+            "`create_with = \"{}\"` needs the protocol `redis`",
+            params.create_with.word()
+        ));
+    }
     let client_count = params.clients;
     let new_load = move || WirePutLoad {
         params: params.clone(),
         mix: OnceLock::new(),
         clients: Mutex::default(),
+        recent_keys: Mutex::default(),
+        success_count: AtomicU64::new(0),
+        inspection_progress_ns: Mutex::default(),
         has_unreadable_key: AtomicBool::new(false),
     };
     Ok(PerRunWorkload { client_count, new_load })
@@ -98,6 +128,17 @@ impl WirePutParams {
     fn home_host<'a>(&'a self, client: &'a Client) -> &'a str {
         let members = &client.members.all;
         if self.spread { &members[client.index as usize % members.len()].name } else { &self.to.0 }
+    }
+
+    /// The member that comes `offset` after the client's own host, cyclically.
+    fn host_after_home<'a>(&'a self, client: &'a Client, offset: usize) -> &'a str {
+        let home = self.home_host(client);
+        if offset == 0 {
+            return home;
+        }
+        let members = &client.members.all;
+        let start = members.iter().position(|member| member.name == home).unwrap_or_default();
+        &members[(start + offset) % members.len()].name
     }
 
     fn recovery_wait_min(&self) -> Duration {
@@ -114,6 +155,11 @@ struct WirePutLoad {
     params: WirePutParams,
     mix: OnceLock<Mix>,
     clients: Mutex<BTreeMap<u64, ClientState>>,
+    recent_keys: Mutex<RecentKeys>,
+    /// The successful requests of the load.
+    success_count: AtomicU64,
+    /// The virtual time of the last successful read of the inspection, by any client.
+    inspection_progress_ns: Mutex<Option<u64>>,
     /// Whether a client has given up on a key in the read-back. The run has then failed, and no
     /// further read is retried.
     has_unreadable_key: AtomicBool,
@@ -123,10 +169,11 @@ struct WirePutLoad {
 struct ClientState {
     /// The keys whose last put has had no response.
     interrupted_keys: BTreeSet<String>,
-    /// The indices of the keys that it has tried to write.
-    touched_keys: BTreeSet<u64>,
-    /// Whether the client was restarted before the final fault, and so has one more key.
-    has_probed: bool,
+    /// The keys that it has tried to write before the final fault.
+    touched_keys: BTreeSet<KeyId>,
+    has_acknowledged_write: bool,
+    /// What its inspection has found, until new writes have been tried.
+    divergence: Option<Divergence>,
 }
 
 impl WirePutLoad {
@@ -141,7 +188,7 @@ impl WirePutLoad {
                 return Mix::fixed(params);
             }
             let active = client.scenario_load_duration().saturating_sub(params.delay);
-            Mix::sample(params, active, &mut client.workload_rng("mix"))
+            Mix::sample(params, active, client.members.all.len(), &mut client.workload_rng("mix"))
         })
     }
 
@@ -149,70 +196,15 @@ impl WirePutLoad {
     fn written_keys(&self, client: &Client) -> Vec<String> {
         // Most seeds of a swarm use only a few of its keys.
         let always_read = if self.params.swarm { 0 } else { self.params.keys };
-        self.with_state(client, |state| {
-            let probe_key =
-                state.has_probed.then(|| probe_key_index(&self.params, ProbeStage::AfterHeal));
-            let others = state.touched_keys.range(always_read..).copied();
-            let indices = (0..always_read).chain(probe_key).chain(others);
-            indices.map(|index| client_key_name(client.number, index)).collect()
-        })
-    }
-
-    async fn write(&self, client: &Client, connection: &mut WireClient, op: u64, step: &Step) {
-        let key = client_key_name(client.number, step.key);
-        self.with_state(client, |state| {
-            state.interrupted_keys.insert(key.clone());
-            state.touched_keys.insert(step.key);
-        });
-        let outcome = match step.value_size {
-            Some(size) => {
-                let label = value::label(format!("op{op}-{}", client.host.name()), size);
-                connection.put(op, &key, &label).await
-            }
-            None => connection.delete(op, &key).await,
-        };
-        if !matches!(outcome, SendOutcome::NoResponse) {
-            self.with_state(client, |state| state.interrupted_keys.remove(&key));
-        }
+        let mut keys = self.with_state(client, |state| state.touched_keys.clone());
+        keys.extend((0..always_read).map(KeyId::Own));
+        keys.into_iter().map(|key| key.name(client)).collect()
     }
 }
 
 impl WorkloadRun for WirePutLoad {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
-        Box::pin(async move {
-            let params = &self.params;
-            let mix = self.mix(&client);
-            let clock = client.host.clock();
-            if !params.delay.is_zero() {
-                clock.sleep(params.delay).await;
-            }
-            let started_at = clock.now();
-            let reporter = HistoryRecorder::start_run(&client, false);
-            let mut connection =
-                WireClient::new(&client, reporter, params, params.home_host(&client));
-            if client.is_load_renewed() {
-                connection.timeout = params.within.max(RENEWED_LOAD_TIMEOUT);
-            } else if params.swarm {
-                connection = connection.with_adaptive_timeout(mix.timeout_min);
-            }
-            stagger_start(&client, Duration::from_millis(20)).await;
-            let mut script = Script::default();
-            let soak_mix = mix.for_soak(params);
-            for op in (client.index..params.count).step_by(params.clients as usize) {
-                let mut rng = client.host.rng("load", op);
-                let mix = if client.is_soaking() { &soak_mix } else { mix };
-                let step = script.next(mix, clock.now().since(started_at), &mut rng);
-                if !client.skips_op(op) {
-                    self.write(&client, &mut connection, op, &step).await;
-                    if rng.chance(mix.reads.0) {
-                        let writer = client.number - client.index + rng.below(params.clients);
-                        let key = client_key_name(writer, rng.below(mix.keys.max(1)));
-                        connection.get(params.count + op, &key).await;
-                    }
-                }
-                clock.sleep(mix.align_pause(step.pause, clock.now().since(started_at))).await;
-            }
-        })
+        Box::pin(async move { ClientLoad::run(&self, &client).await })
     }
 
     fn read_back(self: Arc<Self>, client: Client) -> ClientFuture {
@@ -223,25 +215,30 @@ impl WorkloadRun for WirePutLoad {
         self.params.recovery_wait_min()
     }
 
+    /// Without reads in the load phase, the host may not serve any.
+    fn has_inspection(&self) -> bool {
+        self.params.reads.0 > 0
+    }
+
+    fn inspect(self: Arc<Self>, client: Client) -> ClientFuture {
+        Box::pin(async move { self.inspect_replicas(&client).await })
+    }
+
     fn probe_service(self: Arc<Self>, client: Client, stage: ProbeStage) -> ClientFuture {
         Box::pin(async move {
             let params = &self.params;
+            if let Some(divergence) = self.with_state(&client, |state| state.divergence.take()) {
+                divergence.test_new_writes(params, &client).await;
+            }
             let mut interrupted_keys = self.with_state(&client, |state| {
-                state.has_probed = true;
+                let is_read_back = stage != ProbeStage::AfterReadBack;
+                state
+                    .touched_keys
+                    .extend(is_read_back.then(|| KeyId::of_probe(params.keys, stage)));
                 std::mem::take(&mut state.interrupted_keys)
             });
-            // Without reads in the load phase, the host may not serve any.
-            interrupted_keys.retain(|_| params.reads.0 > 0);
-            Probe {
-                params,
-                client: &client,
-                stage,
-                interrupted_keys,
-                acknowledged_value: None,
-                next_use: KeyUse::ReadFresh,
-            }
-            .run()
-            .await;
+            interrupted_keys.retain(|_| self.has_inspection());
+            Probe::new(params, &client, stage, interrupted_keys).run().await;
         })
     }
 }

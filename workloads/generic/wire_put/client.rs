@@ -43,6 +43,15 @@ impl SendOutcome {
         matches!(self, SendOutcome::Response(_))
     }
 
+    /// Whether a write certainly did not take effect, going by the server's words.
+    pub fn had_no_effect(&self) -> bool {
+        match self {
+            SendOutcome::Unsent | SendOutcome::Response(ServiceResponse::Value(_)) => true,
+            SendOutcome::Response(ServiceResponse::Rejected(why)) => !admits_doubt(why),
+            SendOutcome::Response(_) | SendOutcome::NoResponse => false,
+        }
+    }
+
     /// Whether the host refers the client to another.
     pub fn is_redirect(&self) -> bool {
         self.is_rejected_with(&["30", "421", "MOVED", "ASK"])
@@ -61,7 +70,11 @@ impl SendOutcome {
             "408",
             "429",
         ];
-        self.is_rejected_with(&[""]) && !self.is_rejected_with(&FAILURES)
+        self.is_rejected_with(&[""]) && !self.is_rejected_with(&FAILURES) && !self.reports_timeout()
+    }
+
+    fn reports_timeout(&self) -> bool {
+        matches!(self, SendOutcome::Response(ServiceResponse::Rejected(why)) if reports_timeout(why))
     }
 
     fn is_rejected_with(&self, prefixes: &[&str]) -> bool {
@@ -77,6 +90,10 @@ pub(super) struct WireClient {
     recorder: HistoryRecorder,
     server_addr: Addr,
     protocol: WireProtocol,
+    /// Distinguishes the connections of one client, and so its concurrent requests in the history.
+    pub number: u64,
+    /// Whether an error that follows an injected one leaves the outcome of a write open.
+    doubts_disk_errors: bool,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -97,6 +114,8 @@ impl WireClient {
             recorder,
             server_addr: Addr(format!("{to}:{}", params.port)),
             protocol: params.protocol,
+            number: 0,
+            doubts_disk_errors: params.swarm,
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -112,14 +131,41 @@ impl WireClient {
         WireClient { timeout, timeout_bounds: Some((min, self.timeout)), ..self }
     }
 
+    pub fn disconnect(&mut self) {
+        self.connection = None;
+    }
+
+    fn request(&self, function: &str, key: &str, input: Datum) -> programs::Request {
+        let mut request = programs::Request::new(function, Some(text_datum(key)), input);
+        request.connection = self.number;
+        if self.number > 0 {
+            request.process = self.number.to_string();
+        }
+        request
+    }
+
     /// Writes the value that `label` stands for.
     pub async fn put(&mut self, id: u64, key: &str, label: &str) -> SendOutcome {
-        let recorded = programs::Request::new("write", Some(text_datum(key)), text_datum(label));
+        let recorded = self.request("write", key, text_datum(label));
         self.write(id, recorded, ServiceRequest::Put { key, value: &value::expand(label) }).await
     }
 
+    /// The only append to a key is a write of it. If it is applied twice, the key has a value that was
+    /// never written, which every check of the history rejects without a search.
+    pub async fn append(&mut self, id: u64, key: &str, label: &str) -> SendOutcome {
+        let recorded = self.request("write", key, text_datum(label));
+        let words = ["APPEND", key, &value::expand(label)];
+        self.write(id, recorded, ServiceRequest::RedisWrite(&words)).await
+    }
+
+    /// Likewise, the only increment of a key is a write of 1.
+    pub async fn increment(&mut self, id: u64, key: &str) -> SendOutcome {
+        let recorded = self.request("write", key, text_datum("1"));
+        self.write(id, recorded, ServiceRequest::RedisWrite(&["INCR", key])).await
+    }
+
     pub async fn delete(&mut self, id: u64, key: &str) -> SendOutcome {
-        let recorded = programs::Request::new("delete", Some(text_datum(key)), Datum::Absent);
+        let recorded = self.request("delete", key, Datum::Absent);
         self.write(id, recorded, ServiceRequest::Delete { key }).await
     }
 
@@ -131,23 +177,23 @@ impl WireClient {
     ) -> SendOutcome {
         let pending = self.recorder.record_invocation(id, recorded);
         let outcome = self.send(request).await;
+        // A server that has met a full disk in the middle of a write seldom says that it is in doubt.
+        let follows_disk_error = || {
+            self.doubts_disk_errors
+                && outcome.has_response()
+                && self.client.has_recent_injected_error()
+        };
         let kind = match outcome {
             SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
-            SendOutcome::NoResponse | SendOutcome::Response(ServiceResponse::Indeterminate(_)) => {
-                JepsenEventType::Info
-            }
-            SendOutcome::Response(ServiceResponse::Rejected(ref why)) if reports_timeout(why) => {
-                JepsenEventType::Info
-            }
-            SendOutcome::Response(_) | SendOutcome::Unsent => JepsenEventType::Fail,
+            _ if outcome.had_no_effect() && !follows_disk_error() => JepsenEventType::Fail,
+            _ => JepsenEventType::Info,
         };
         self.recorder.record_completion(pending, kind, Datum::Absent);
         outcome
     }
 
     pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {
-        let request = programs::Request::new("read", Some(text_datum(key)), Datum::Absent);
-        let pending = self.recorder.record_invocation(id, request);
+        let pending = self.recorder.record_invocation(id, self.request("read", key, Datum::Absent));
         let outcome = self.send(ServiceRequest::Get { key }).await;
         let (kind, output) = match &outcome {
             SendOutcome::Response(ServiceResponse::Value(found)) => (
@@ -286,6 +332,20 @@ impl WireClient {
 fn reports_timeout(error: &str) -> bool {
     let error = error.to_lowercase();
     error.contains("timeout") || error.contains("timed out")
+}
+
+/// Whether an error says that the write may take effect nevertheless.
+fn admits_doubt(error: &str) -> bool {
+    const PHRASES: [&str; 7] = [
+        "leadership lost",
+        "lost leadership",
+        "outcome",
+        "ambiguous",
+        "indeterminate",
+        "uncertain",
+        "may have",
+    ];
+    reports_timeout(error) || PHRASES.iter().any(|phrase| error.to_lowercase().contains(phrase))
 }
 
 fn text_datum(text: &str) -> Datum {

@@ -1,6 +1,6 @@
 //! Tests whether the cluster serves a newly started built-in client. It writes a fresh key, so that
-//! no earlier loss is overwritten. After the read-back, it also reads that key, and writes and
-//! perhaps deletes an old one.
+//! no earlier loss is overwritten, and reads it. After the read-back, it also writes and perhaps deletes
+//! an old one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,50 +10,74 @@ use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
 use super::client::{SendOutcome, WireClient};
-use super::script::client_key_name;
+use super::keys::KeyId;
 use super::{RETRY_PAUSE, WirePutParams};
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceRequest, ServiceResponse};
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The index of the key that a client writes in `stage`. The keys of the load phase come first.
-pub(super) fn probe_key_index(params: &WirePutParams, stage: ProbeStage) -> u64 {
-    params.keys.max(1) + u64::from(stage == ProbeStage::AfterReadBack)
-}
-
 /// The test of one client.
 pub(super) struct Probe<'a> {
-    pub params: &'a WirePutParams,
-    pub client: &'a Client,
-    pub stage: ProbeStage,
+    params: &'a WirePutParams,
+    client: &'a Client,
+    stage: ProbeStage,
     /// The keys whose last put got no response. They are read first, because the server may still
     /// hold their locks.
-    pub interrupted_keys: BTreeSet<String>,
+    interrupted_keys: BTreeSet<String>,
     /// The value of the fresh key, once it is written. A read of it may lag.
-    pub acknowledged_value: Option<String>,
-    pub next_use: KeyUse,
+    acknowledged_value: Option<String>,
+    next_use: KeyUse,
 }
 
 /// The requests that follow the write of the fresh key. A retry resumes at the one that failed,
 /// because a rate-limited server may never serve all of them in a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum KeyUse {
+enum KeyUse {
     ReadFresh,
     WriteOld,
     DeleteOld,
 }
 
-impl Probe<'_> {
+impl<'a> Probe<'a> {
+    pub fn new(
+        params: &'a WirePutParams,
+        client: &'a Client,
+        stage: ProbeStage,
+        interrupted_keys: BTreeSet<String>,
+    ) -> Probe<'a> {
+        let next_use = KeyUse::ReadFresh;
+        Probe { params, client, stage, interrupted_keys, acknowledged_value: None, next_use }
+    }
+
+    /// The host of an attempt. While a minority is cut off, any of the others will do.
+    fn host(&self, attempt: u64) -> &'a str {
+        let Probe { params, client, .. } = *self;
+        if self.stage != ProbeStage::WithMinorityCutOff {
+            return params.home_host(client);
+        }
+        let hosts = (0..client.members.all.len()).map(|it| params.host_after_home(client, it));
+        let majority: Vec<&str> =
+            hosts.filter(|host| client.cut_off_hosts().iter().all(|it| it != host)).collect();
+        majority[attempt as usize % majority.len()]
+    }
+
     pub async fn run(mut self) {
         let clock = self.client.host.clock();
         let wait = self.params.recovery_timeout(self.client);
         let deadline = clock.now() + wait;
         let recorder = HistoryRecorder::start_probe(self.client, self.stage);
-        let home = self.params.home_host(self.client);
-        let mut connection = WireClient::new(self.client, recorder.clone(), self.params, home);
+        let Probe { params, client, .. } = self;
+        let connect = |host| WireClient::new(client, recorder.clone(), params, host);
+        let mut connection = connect(self.host(0));
         let mut pause = RETRY_PAUSE;
         for attempt in 0.. {
+            let moves = attempt > 0 && self.host(attempt) != self.host(attempt - 1);
+            if moves && self.acknowledged_value.is_none() {
+                let timeout = connection.timeout;
+                connection = connect(self.host(attempt));
+                connection.timeout = timeout;
+            }
             let Err(error) = self.attempt(&mut connection, &recorder, attempt).await else {
                 return self.client.host.emit(ServiceEvent::Served);
             };
@@ -88,7 +112,7 @@ impl Probe<'_> {
             }
             self.interrupted_keys.pop_first();
         }
-        let key = client_key_name(self.client.number, probe_key_index(self.params, self.stage));
+        let key = KeyId::of_probe(self.params.keys, self.stage).name(self.client);
         if let Some(value) = self.acknowledged_value.clone() {
             return self.use_keys(connection, attempt, &key, &value).await;
         }
@@ -96,13 +120,11 @@ impl Probe<'_> {
         let outcome = connection.put(attempt, &key, &value).await;
         if outcome.is_success() {
             self.acknowledged_value = Some(value.clone());
-            return match self.stage {
-                ProbeStage::AfterHeal => Ok(()),
-                ProbeStage::AfterReadBack => self.use_keys(connection, attempt, &key, &value).await,
-            };
+            return self.use_keys(connection, attempt, &key, &value).await;
         }
-        let is_replica =
-            outcome.may_be_from_replica() && self.is_replica(connection, recorder).await;
+        let is_replica = self.stage != ProbeStage::WithMinorityCutOff
+            && outcome.may_be_from_replica()
+            && self.is_replica(connection, recorder).await;
         if is_replica { Ok(()) } else { Err(connection.describe(&outcome)) }
     }
 
@@ -114,9 +136,14 @@ impl Probe<'_> {
         key: &str,
         value: &str,
     ) -> Result<(), String> {
+        let is_before_final_fault = self.stage != ProbeStage::AfterReadBack;
         if self.next_use == KeyUse::ReadFresh && self.params.reads.0 > 0 {
             match connection.get(attempt, key).await {
                 SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == value => {}
+                // The final fault must follow the write closely, so a read that lags is not repeated.
+                outcome
+                    if is_before_final_fault && (outcome.is_success() || outcome.is_redirect()) => {
+                }
                 outcome if outcome.is_success() => {
                     return Err(format!("a read of {key:?} does not return the new value"));
                 }
@@ -126,7 +153,10 @@ impl Probe<'_> {
             }
             self.next_use = KeyUse::WriteOld;
         }
-        let old_key = client_key_name(self.client.number, 0);
+        if is_before_final_fault {
+            return Ok(());
+        }
+        let old_key = KeyId::Own(0).name(self.client);
         if self.next_use != KeyUse::DeleteOld {
             let outcome = connection.put(attempt, &old_key, value).await;
             if outcome.may_be_from_replica() {
@@ -153,8 +183,8 @@ impl Probe<'_> {
     /// Whether the client's host follows another host that accepts writes, as after a failover.
     /// These requests are not recorded, because a replica may lag.
     async fn is_replica(&self, connection: &mut WireClient, recorder: &HistoryRecorder) -> bool {
-        let key = &client_key_name(self.client.number, self.params.keys.max(1) + 2);
-        let value = &format!("stage{}", probe_key_index(self.params, self.stage));
+        let key = &KeyId::of_marker(self.params.keys, 0).name(self.client);
+        let value = &format!("stage{}", self.stage as u8);
         let home = self.params.home_host(self.client);
         for member in self.client.members.all.iter().filter(|member| member.name != home) {
             let mut other =

@@ -37,6 +37,12 @@ pub(super) fn abbreviate(value: &str) -> String {
     if size_of(label) == Some(value.len()) && expand(label) == value {
         return label.to_string();
     }
+    if let Some((half, other)) = value.split_at_checked(value.len() / 2)
+        && half == other
+        && half.starts_with("op")
+    {
+        return format!("{}, applied twice", abbreviate(half));
+    }
     if value.len() <= SHOWN_CHARS_MAX && size_of(value).is_none() {
         return value.to_string();
     }

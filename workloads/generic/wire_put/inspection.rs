@@ -1,0 +1,317 @@
+//! After the heal, and before any new write or restart can repair a replica, each client reads its keys
+//! through every host and compares the results.
+//!
+//! Reads of the hosts that the load has used are part of the history, so a check that forbids stale
+//! reads sees them. Otherwise a replica may lag. One that still differs when its time is up gets a
+//! warning, and is stuck if new writes do not reach it either.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use host::unit::show_duration;
+use host::{Mono, NoteKind};
+use seed::internal::{ProbeStage, ServiceEvent};
+use seed::workload::Client;
+
+use super::client::{SendOutcome, WireClient};
+use super::keys::KeyId;
+use super::{RETRY_PAUSE, WirePutLoad, WirePutParams, value};
+use crate::common::mutex::lock;
+use crate::generic::reporter::HistoryRecorder;
+use crate::generic::wire::{ServiceRequest, ServiceResponse};
+
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Two hosts that still return different values when their time is up.
+#[derive(Clone)]
+pub(super) struct Divergence {
+    hosts: [String; 2],
+    /// Which values, as a clause.
+    example: String,
+}
+
+/// A host, and what one client has read there.
+struct Replica {
+    name: String,
+    connection: WireClient,
+    /// Whether the load has used the host, so that its reads are recorded and waited for.
+    is_used: bool,
+    values: BTreeMap<String, Option<String>>,
+    unread_keys: VecDeque<String>,
+    /// Why the last read did not succeed.
+    failure: Option<SendOutcome>,
+}
+
+struct Inspection<'a> {
+    load: &'a WirePutLoad,
+    client: &'a Client,
+    /// The client's own host comes first.
+    replicas: Vec<Replica>,
+}
+
+fn next_pause(pause: Duration) -> Duration {
+    (2 * pause).clamp(RETRY_PAUSE, RETRY_PAUSE_MAX)
+}
+
+impl Replica {
+    /// Reads until a read fails. Its key goes last, so that it does not keep the others unread.
+    async fn read(&mut self, on_progress: impl Fn()) {
+        self.failure = None;
+        while let Some(key) = self.unread_keys.pop_front() {
+            let outcome = if self.is_used {
+                self.connection.get(self.values.len() as u64, &key).await
+            } else {
+                self.connection.send(ServiceRequest::Get { key: &key }).await
+            };
+            let SendOutcome::Response(ServiceResponse::Value(found)) = outcome else {
+                self.unread_keys.push_back(key);
+                self.failure = Some(outcome);
+                break;
+            };
+            self.values.insert(key, found.as_deref().map(value::abbreviate));
+            on_progress();
+        }
+        // A server may serve only one connection at a time.
+        self.connection.disconnect();
+    }
+
+    /// A host that the load has not used may be a shard or another service.
+    fn is_comparable(&self) -> bool {
+        self.is_used || self.values.values().any(Option::is_some)
+    }
+}
+
+impl WirePutLoad {
+    pub(super) async fn inspect_replicas(&self, client: &Client) {
+        // A service that has never worked has nothing to show, and the new clients report it.
+        if self.success_count.load(Ordering::Relaxed) == 0 {
+            return;
+        }
+        let params = &self.params;
+        let keys = self.written_keys(client);
+        let recorder = HistoryRecorder::start_probe(client, ProbeStage::AfterHeal);
+        let host_count = if params.spread || params.compare { client.members.all.len() } else { 1 };
+        let replica = |offset| {
+            let name = params.host_after_home(client, offset);
+            Replica {
+                name: name.to_string(),
+                connection: WireClient::new(client, recorder.clone(), params, name),
+                is_used: params.spread || offset == 0,
+                values: BTreeMap::new(),
+                unread_keys: keys.iter().cloned().collect(),
+                failure: None,
+            }
+        };
+        let replicas = (0..host_count).map(replica).collect();
+        let mut inspection = Inspection { load: self, client, replicas };
+        inspection.read_everywhere().await;
+        if inspection.report_missing_service() || !params.compare {
+            return;
+        }
+        let divergence = inspection.await_agreement().await;
+        self.with_state(client, |state| state.divergence = divergence);
+    }
+}
+
+impl Inspection<'_> {
+    fn now(&self) -> Mono {
+        self.client.host.clock().now()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.load.params.recovery_timeout(self.client)
+    }
+
+    /// A rate-limited service may serve the other clients first, so their progress counts too.
+    async fn read(&mut self, index: usize) {
+        let Inspection { load, client, .. } = *self;
+        let on_progress = || *lock(&load.inspection_progress_ns) = client.host.virtual_time_ns();
+        self.replicas[index].read(on_progress).await;
+    }
+
+    /// How long a host gets after the last successful read.
+    fn patience(&self, replica: &Replica, failure: &SendOutcome) -> Duration {
+        let is_any_serving = self.replicas.iter().any(|it| !it.values.is_empty());
+        let short = self.load.params.within;
+        match failure {
+            _ if failure.is_redirect() && is_any_serving => Duration::ZERO,
+            _ if !replica.is_used && is_any_serving => Duration::ZERO,
+            // A follower that serves no reads cannot be told from one that knows no leader yet.
+            _ if failure.may_be_from_replica() && is_any_serving => short,
+            _ => self.timeout(),
+        }
+    }
+
+    async fn read_everywhere(&mut self) {
+        let virtual_ns = |client: &Client| client.host.virtual_time_ns().unwrap_or_default();
+        let started_ns = virtual_ns(self.client);
+        let mut pending: Vec<usize> = (0..self.replicas.len()).collect();
+        let mut pause = Duration::ZERO;
+        loop {
+            for index in &pending {
+                self.read(*index).await;
+            }
+            let progress_ns = lock(&self.load.inspection_progress_ns).unwrap_or(started_ns);
+            let idle = Duration::from_nanos(virtual_ns(self.client) - progress_ns);
+            pending.retain(|index| {
+                let replica = &self.replicas[*index];
+                replica.failure.as_ref().is_some_and(|it| idle < self.patience(replica, it))
+            });
+            if pending.is_empty() {
+                return;
+            }
+            pause = next_pause(pause.min(idle));
+            self.client.host.clock().sleep(pause).await;
+        }
+    }
+
+    /// Reports that the client's own host serves no reads, unless it may leave them to another.
+    fn report_missing_service(&self) -> bool {
+        let home = &self.replicas[0];
+        let Some(failure) = &home.failure else { return false };
+        let is_any_serving = self.replicas.iter().any(|it| !it.values.is_empty());
+        let is_follower = failure.is_redirect() || failure.may_be_from_replica() && is_any_serving;
+        // An error for one key is for the read-back to judge, and may only mean that it is missing.
+        let has_data = self.load.with_state(self.client, |state| state.has_acknowledged_write);
+        if is_follower || failure.has_response() && (!home.values.is_empty() || !has_data) {
+            return false;
+        }
+        self.client.record_blocked_threads();
+        let why = format!(
+            "could not read within {}, before any new write: {}",
+            show_duration(self.timeout()),
+            home.connection.describe(failure)
+        );
+        self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle: false, failure: None });
+        true
+    }
+
+    /// The keys for which the hosts have returned different values, each with two such hosts.
+    fn differences(&self) -> Vec<(String, [usize; 2])> {
+        let mut first_readers: BTreeMap<&String, usize> = BTreeMap::new();
+        let mut differences = BTreeMap::new();
+        for (index, replica) in self.replicas.iter().enumerate().filter(|it| it.1.is_comparable()) {
+            for (key, value) in &replica.values {
+                let first = *first_readers.entry(key).or_insert(index);
+                if self.replicas[first].values[key] != *value {
+                    differences.insert(key.clone(), [first, index]);
+                }
+            }
+        }
+        differences.into_iter().collect()
+    }
+
+    /// Reads the differing keys again until the hosts agree. A write whose outcome was unknown may
+    /// have taken effect in between, and a replica may be catching up.
+    async fn await_agreement(&mut self) -> Option<Divergence> {
+        let mut deadline = self.now() + self.timeout();
+        let mut pause = Duration::ZERO;
+        let mut fewest = usize::MAX;
+        loop {
+            let differences = self.differences();
+            let (key, hosts) = differences.first()?;
+            if differences.len() < fewest {
+                fewest = differences.len();
+                deadline = self.now() + self.timeout();
+            } else if self.now() >= deadline {
+                return Some(self.describe(key, *hosts, differences.len()));
+            }
+            // One key shows whether it is worth reading the others.
+            let is_catching_up = pause.is_zero();
+            let count = if is_catching_up { differences.len() } else { 1 };
+            for index in 0..self.replicas.len() {
+                let replica = &mut self.replicas[index];
+                let keys = differences[..count].iter().map(|(key, _)| key.clone());
+                replica.unread_keys = keys.filter(|it| replica.values.contains_key(it)).collect();
+                self.read(index).await;
+                let replica = &mut self.replicas[index];
+                // A host that has become a follower, and serves no reads, has nothing to differ in.
+                if replica.failure.as_ref().is_some_and(SendOutcome::may_be_from_replica) {
+                    replica.values.clear();
+                }
+            }
+            let has_changed = self.differences().len() < differences.len();
+            pause = if has_changed { Duration::ZERO } else { next_pause(pause) };
+            self.client.host.clock().sleep(pause).await;
+        }
+    }
+
+    fn describe(&self, key: &str, hosts: [usize; 2], key_count: usize) -> Divergence {
+        let replicas = hosts.map(|index| &self.replicas[index]);
+        let [first, second] = replicas.map(|replica| match &replica.values[key] {
+            Some(value) => format!("{} returns {value:?}", replica.name),
+            None => format!("{} returns null", replica.name),
+        });
+        let example = format!(
+            "{} after the heal, they differ in {}: for {key:?}, {first} and {second}",
+            show_duration(self.timeout()),
+            host::human::count_with_noun(key_count, "keys")
+        );
+        Divergence { hosts: replicas.map(|replica| replica.name.clone()), example }
+    }
+}
+
+impl Divergence {
+    /// Writes new keys, and reports whether they reach both hosts. Nothing of that is recorded.
+    pub async fn test_new_writes(self, params: &WirePutParams, client: &Client) {
+        let clock = client.host.clock();
+        let recorder = HistoryRecorder::start_probe(client, ProbeStage::AfterHeal);
+        let connect = |host: &str| WireClient::new(client, recorder.clone(), params, host);
+        let wait = params.recovery_timeout(client);
+        let marker = |number| KeyId::of_marker(params.keys, number).name(client);
+        let mut lacking: Vec<&String> = self.hosts.iter().collect();
+        let mut written = Vec::new();
+        let mut deadline = clock.now() + wait;
+        let mut pause = RETRY_PAUSE;
+        for number in 1.. {
+            // Each write may be what pushes the one before it to a replica.
+            let key = marker(number);
+            for offset in 0..client.members.all.len() {
+                let put = ServiceRequest::Put { key: &key, value: "new" };
+                if connect(params.host_after_home(client, offset)).send(put).await.is_success() {
+                    deadline = if written.is_empty() { clock.now() + wait } else { deadline };
+                    written.push(key);
+                    break;
+                }
+            }
+            clock.sleep(pause).await;
+            for host in std::mem::take(&mut lacking) {
+                if !has_any_marker(connect(host), &written).await {
+                    lacking.push(host);
+                }
+            }
+            if lacking.is_empty() || clock.now() >= deadline {
+                break;
+            }
+            pause = (2 * pause).min(wait / 8);
+        }
+        let Divergence { hosts: [first, second], example } = &self;
+        let text = format!("the replicas {first} and {second} do not converge; {example}");
+        let Some(stuck) = lacking.first().filter(|_| !written.is_empty()) else {
+            return client.host.note(
+                NoteKind::Warning,
+                &format!("a replica stays behind until the next write, or for good: {text}"),
+            );
+        };
+        let why =
+            format!("{text}. New writes did not reach {stuck} within {}", show_duration(wait));
+        if params.spread {
+            client.host.emit(ServiceEvent::ReplicaStuck { why });
+        } else {
+            let advice = "That fails a run in which the clients use that host (--spread-clients)";
+            client.host.note(NoteKind::Warning, &format!("{why}. {advice}"));
+        }
+    }
+}
+
+/// Whether the host has the oldest or the newest of the `written` keys.
+async fn has_any_marker(mut connection: WireClient, written: &[String]) -> bool {
+    for key in written.first().into_iter().chain(written.last()) {
+        let outcome = connection.send(ServiceRequest::Get { key }).await;
+        if matches!(outcome, SendOutcome::Response(ServiceResponse::Value(Some(_)))) {
+            return true;
+        }
+    }
+    false
+}
