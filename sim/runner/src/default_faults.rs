@@ -1,12 +1,43 @@
 //! The faults that a test gets unless it chooses its own. New faults go last, because `--set` and the
 //! random streams refer to a fault by its position.
 
+use std::ops::Range;
 use std::time::Duration;
+
+use host::unit::{DurationRange, parse_duration_range};
 
 use crate::builder::Table;
 
 /// The time from boot to the first request.
 pub const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
+
+/// The failover time for which the durations of the default faults were chosen.
+pub(crate) const USUAL_FAILOVER: Duration = Duration::from_millis(250);
+
+/// When a storm's faults fire, and how long they last.
+#[cfg(feature = "full")]
+pub(crate) struct FaultTimes {
+    /// From the first request to the end of the load.
+    pub load: Range<Duration>,
+    pub failover: Duration,
+}
+
+#[cfg(feature = "full")]
+impl FaultTimes {
+    /// The length of the load, in failovers.
+    pub fn failovers(&self) -> f64 {
+        (self.load.end - self.load.start).div_duration_f64(self.failover)
+    }
+
+    /// Makes the longest `lasts` of a default fault as long for this cluster as for a usual one. The
+    /// shortest stays, because a quick restart is a case of its own.
+    pub fn stretch(&self, fault: Table) -> Table {
+        let lasts = fault.get("lasts").and_then(|text| parse_duration_range(&text).ok());
+        let factor = self.failover.div_duration_f64(USUAL_FAILOVER);
+        let lasts = lasts.filter(|it| factor > 1.0 && it.min < it.max);
+        fault.set_some("lasts", lasts.map(|it| DurationRange { max: it.max.mul_f64(factor), ..it }))
+    }
+}
 
 /// A fault that hits one host in `chance` of the seeds, between the first request and `load_end`.
 pub fn fault_during_load(kind: &str, load_end: Duration, lasts: &str, chance: &str) -> Table {
@@ -68,6 +99,33 @@ pub fn default_faults(host_count: u64, load_end: Duration) -> Vec<Table> {
             .heading("Computation takes time, so that the other faults can fall between any two syscalls."),
     ]);
     faults
+}
+
+/// The partitions that leave some links working. They follow a test's own faults, whose positions were
+/// released without them.
+pub fn partial_partitions(host_count: u64, load_end: Duration) -> Vec<Table> {
+    let once = |kind| fault_during_load(kind, load_end, "100ms..2s", "20%");
+    let faults = [
+        (2, once("network_partition").set("direction", "in|out").heading("Partial partitions.")),
+        (2, once("link_holds").set("direction", "both|in|out")),
+        (3, once("network_bridge")),
+        (
+            5,
+            once("network_partition")
+                .set("on", "minority")
+                .set("chance", "40%")
+                .set("times", "1..2"),
+        ),
+    ];
+    faults.into_iter().filter(|(hosts_min, _)| host_count >= *hosts_min).map(|it| it.1).collect()
+}
+
+/// A server may refuse writes or exit while its disk is full, and may need a restart afterwards.
+#[cfg(feature = "full")]
+pub(crate) fn full_disk(load_end: Duration) -> Table {
+    fault_during_load("disk_full", load_end, "20ms..500ms", "25%")
+        .set("leaves", "0B|0B..64KiB")
+        .set_all([("may_exit", true), ("then_restart", true)])
 }
 
 /// The faults on the names of services, which an application gets as well.

@@ -3,8 +3,12 @@
 //! processes and printed commands refer to, and which users can edit.
 
 mod application;
+mod cluster_faults;
+mod fitting;
+mod pace;
 mod paths;
 mod probe;
+mod timing;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,12 +18,16 @@ use host::internal::quote_in_setting;
 use host::settings::suggest_spelling;
 
 use crate::builder::{Table, Value};
-use crate::default_faults::{CLIENT_START_DELAY, default_faults, service_faults};
+use crate::default_faults::{
+    CLIENT_START_DELAY, default_faults, full_disk, partial_partitions, service_faults,
+};
 use crate::error::Error;
 use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
+use cluster_faults::cluster_faults;
+use fitting::SettledKeys;
 use paths::ProjectPaths;
 pub use probe::ProbeReport;
 
@@ -65,6 +73,9 @@ pub struct StormConfig {
     pub spread_clients: bool,
     /// How long clients send requests, in virtual time.
     pub load_duration: Duration,
+    /// Whether a cluster's load may last longer than that, in proportion to its failover time.
+    #[doc(hidden)]
+    pub may_lengthen_load: bool,
     /// Whether to inject only the final fault.
     pub final_fault_only: bool,
     /// Whether `reads_valid` replaces the check `linearizable`.
@@ -81,6 +92,9 @@ pub struct StormConfig {
     pub setup_command: Option<String>,
     /// What the built-in clients may do besides small puts and gets.
     probe_report: ProbeReport,
+    /// What the scenario amounts to with the user's `--set`. Only a probed storm knows it, and only
+    /// such a storm tests what depends on it.
+    settled: Option<SettledKeys>,
     /// If set, it takes the place of the program, and `command` has only its name.
     application: Option<Application>,
 }
@@ -126,6 +140,7 @@ impl StormConfig {
             client_count: None,
             spread_clients: false,
             load_duration: Duration::from_secs(5),
+            may_lengthen_load: false,
             final_fault_only: false,
             allow_stale_reads: false,
             check_table_entries: Vec::new(),
@@ -133,6 +148,7 @@ impl StormConfig {
             fault_tables: Vec::new(),
             setup_command: None,
             probe_report: ProbeReport::default(),
+            settled: None,
             application: None,
         }
     }
@@ -161,27 +177,6 @@ impl StormConfig {
     pub fn write_scenario(&self, session: &Session, path: Option<&Path>) -> Result<String, Error> {
         self.check_command(session)?;
         self.write_file(session, path)
-    }
-
-    /// Like [`Self::write_scenario`], but the built-in clients also send the deletes and the large
-    /// values that the server handles in a probe without faults, under `settings`.
-    #[doc(hidden)]
-    pub fn write_probed_scenario(
-        &self,
-        session: &Session,
-        path: Option<&Path>,
-        settings: &[(String, String)],
-    ) -> Result<(String, ProbeReport), Error> {
-        crate::preflight::check_machine()?;
-        self.check_command(session)?;
-        let mut probed = self.clone();
-        if self.client_command.is_none() && !self.runs_test_template() {
-            let (file, scenario) = self.build(session, path)?;
-            let name = relative_to_cwd(&file);
-            let session = session.with_built_scenario(&name, scenario);
-            probed.probe_report = probe::probe_server(&session, &name, settings)?;
-        }
-        Ok((probed.write_file(session, path)?, probed.probe_report))
     }
 
     fn check_command(&self, session: &Session) -> Result<(), Error> {
@@ -254,21 +249,29 @@ impl StormConfig {
     }
 
     fn scenario(&self, paths: &ProjectPaths) -> Result<Table, Error> {
-        let load_end = CLIENT_START_DELAY + self.load_duration;
+        let pace = self.pace();
+        let load_end = pace.typical_end();
         let which = if self.fault_tables.is_empty() { "the default storm" } else { "a test's" };
         let scenario = Table::new()
             .set("title", format!("{} under {which} faults", self.program_name()))
-            .set("duration", load_end)
+            .set("duration", pace.faults.load.end)
             .set("profile", "ssd_lan");
         let mut scenario = match &self.application {
             Some(application) => application.set_phases(scenario),
             None => scenario
                 .set("boot", "0s")
                 .note("Faults start together with the servers, so that they can hit the first startup. Clients start 1 s later.")
-                .set("settle", Duration::from_secs(20)),
+                .set("settle", pace.settle()),
         };
+        scenario = pace.await_slow_start(scenario, self.probe_report.timing.first_ack);
+        if self.is_cluster() {
+            scenario = scenario.set("guess_leader", true).note(&pace.describe());
+        }
+        let stretched =
+            |faults: Vec<Table>| faults.into_iter().map(|fault| pace.faults.stretch(fault));
         if !self.final_fault_only {
-            scenario = scenario.append("fault", default_faults(self.host_count, load_end));
+            scenario =
+                scenario.append("fault", stretched(default_faults(self.host_count, load_end)));
             if self.application.is_some() {
                 scenario = scenario.append("fault", service_faults(load_end));
             }
@@ -279,6 +282,18 @@ impl StormConfig {
                 Error::invalid_data(format!("an added fault is invalid: {error}"))
             })?;
             scenario = scenario.append("fault", added.tables("fault"));
+        }
+        if !self.final_fault_only {
+            scenario =
+                scenario.append("fault", stretched(partial_partitions(self.host_count, load_end)));
+            scenario =
+                scenario.append("fault", self.application.is_none().then(|| full_disk(load_end)));
+        }
+        if let Some(settled) = self.settled.filter(|_| self.is_cluster()) {
+            scenario = scenario.append(
+                "fault",
+                cluster_faults(self.host_count, &pace.faults, settled.final_fault),
+            );
         }
         // The setup follows the clients' workload, which keeps its position and its host names.
         let setup =
@@ -350,10 +365,12 @@ impl StormConfig {
             .set("port", u64::from(port))
             .set_some("spread", self.spread_clients.then_some(true))
             .set_some("from", (self.spread_clients && is_linearizable).then_some("each"))
-            .set("think", "10ms..50ms")
+            .set_some("compare", self.has_replicas().then_some(true))
+            .set_all(self.pace().built_in_client_keys())
             .set("swarm", true)
             .note("Each seed picks its load within these limits.")
             .set("keys", 50)
+            .set_some("shared", self.settled.is_some_and(|it| it.is_linearizable).then_some("80%"))
             .set_all(self.probe_report.abilities.settings());
         let omissions = self.probe_report.omissions.iter();
         Ok(omissions.fold(workload, |table, text| table.note(&format!("Left out: {text}"))))
@@ -371,9 +388,10 @@ impl StormConfig {
                 Some(_) => "command_succeeds",
                 None => "no_corruption_reported",
             };
-            checks = checks
-                .set("always", Value::list(["acked_durable", reads, replies]))
-                .set("service_recovers", true);
+            let elections =
+                self.settled.is_some_and(|it| it.reports_terms).then_some("election_safety");
+            let always = ["acked_durable", reads, replies].into_iter().chain(elections);
+            checks = checks.set("always", Value::list(always)).set("service_recovers", true);
             if self.application.is_some() && !self.final_fault_only {
                 checks = checks
                     .set("final_fault_chance", "60%")

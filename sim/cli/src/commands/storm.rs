@@ -138,9 +138,13 @@ pub struct StormArgs {
     pub seed: Option<u64>,
     #[command(flatten)]
     pub search: SearchArgs,
-    /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%.
-    #[arg(long, default_value = "5s", value_parser = parse_duration)]
-    pub duration: Duration,
+    /// How long clients send requests, in virtual time. Each seed lengthens the run by up to 25%
+    /// [default: 5s, or for a cluster a multiple of its failover time].
+    #[arg(long, value_parser = parse_duration)]
+    pub duration: Option<Duration>,
+    /// Start new runs for this much wall-clock time, instead of 20 runs.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, conflicts_with = "seed")]
+    pub budget: Option<Duration>,
     /// What a power loss can do to unsynced operations.
     #[arg(long, value_name = "MODEL", value_parser = crash_model_parser(), default_value = "ext4")]
     pub crash_model: CrashModel,
@@ -215,7 +219,8 @@ impl StormArgs {
         storm.client_command = self.client.clone();
         storm.client_count = self.clients;
         storm.spread_clients = self.spread_clients;
-        storm.load_duration = self.duration;
+        storm.load_duration = self.duration.unwrap_or(storm.load_duration);
+        storm.may_lengthen_load = self.duration.is_none();
         storm.final_fault_only = self.calm;
         storm.bounds = self.bounds.clone();
         storm.fault_tables = self.fault_tables.clone();
@@ -233,7 +238,12 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
     let baseline = args.findings.baseline()?;
     let (scenario_path, ProbeReport { omissions, failing_settings, .. }) =
-        args.to_storm(session)?.write_probed_scenario(session, args.save.as_deref(), &args.sets)?;
+        args.to_storm(session)?.write_probed_scenario(
+            session,
+            args.save.as_deref(),
+            &args.sets,
+            baseline.as_ref().and_then(|it| it.earlier()),
+        )?;
     if args.save.is_some() && !args.sets.is_empty() {
         print_stderr(
             "warning: the saved scenario does not include --set; repeat the flag with `sweep`, or edit the file\n",
@@ -258,7 +268,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
     config.site_memory = site_memory;
     let runs_for_baseline = baseline.as_ref().map(|_| 0..run_count_min(config.run_spec.search));
-    config.seeds = given_seeds.or(runs_for_baseline).or(Some(DEFAULT_RUNS));
+    let default_runs = runs_for_baseline.clone().unwrap_or(DEFAULT_RUNS);
+    config.seeds = given_seeds.or(args.budget.is_none().then_some(default_runs));
+    config.time_budget = args.budget;
+    config.budget_seeds_min = runs_for_baseline.map_or(0, |runs| runs.end);
     if let Some(settings) = failing_settings {
         print_stderr(
             "note: the server failed in a probe without faults, so only that run follows, and it cannot \
@@ -316,6 +329,9 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         let (overrides, seed) = replay_of(seed);
         print_stdout(&super::run::run_and_render_notes(session, scenario, &overrides, seed)?);
     }
+    if let Some(bound) = result.tally.failure_rate_bound().filter(|_| code == exit::OK) {
+        print_stdout(&format!("  missed     {}\n", describe_missed(bound, args.budget.is_some())));
+    }
     if code != exit::VACUOUS {
         let program = session.registry.launch_command();
         let search_flag = if result.run_spec.search { " --search" } else { "" };
@@ -326,6 +342,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         ));
     }
     Ok(code)
+}
+
+/// Says how rare a bug a storm could have missed, given its `bound` on the failure rate.
+fn describe_missed(bound: f64, has_budget: bool) -> String {
+    let advice = if has_budget { "a longer --budget" } else { "`--budget 10min`" };
+    let seeds = host::human::format_thousands(bound.recip().ceil() as u64);
+    format!("perhaps a bug that fails 1 seed in {seeds} or fewer; {advice} looks for rarer ones")
 }
 
 /// Returns a seed that ran but tested nothing, preferably one with a mistake in the test.

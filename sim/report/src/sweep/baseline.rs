@@ -34,6 +34,11 @@ pub struct BaselineReporter {
 }
 
 impl BaselineReporter {
+    /// The baselines that a sweep is compared with, unless it is to be remembered.
+    pub fn earlier(&self) -> Option<&BaselineFile> {
+        self.earlier.as_ref()
+    }
+
     /// Reads the file, or checks that it can be written, before any seed runs.
     pub fn new(path: &Path, remembers: bool) -> Result<BaselineReporter, Error> {
         if remembers {

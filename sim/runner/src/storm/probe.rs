@@ -1,16 +1,15 @@
-//! Finds out whether a server handles deletes and large values, in short runs without faults. A server
-//! that was never meant to would otherwise fail every seed.
+//! Finds out whether a server handles deletes, large values, many connections and appends, in short runs
+//! without faults. A server that was never meant to would otherwise fail every seed.
 
 use host::unit::{Size, show_size};
 use seed::evidence::NoteKind;
 use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 
-use crate::costs::COSTS_KEY;
+use super::timing::ServiceTiming;
 use crate::error::Error;
 use crate::internal::run_seed_with_evidence;
 use crate::session::Session;
-use seed::internal::charges_computation;
 
 /// The sizes that are tried, largest first.
 const VALUE_SIZES: [u64; 5] = [128 << 10, 16 << 10, 4 << 10, 1 << 10, 100];
@@ -20,18 +19,22 @@ const DELETES: &str = "40%";
 const WRITE_COUNT: u64 = 32;
 /// A server that stores this many of the largest values handles them, even if it fails later.
 const FEW_WRITES: u64 = 4;
+/// The Redis commands that show a write that is applied twice, the better one first.
+const CREATE_COMMANDS: [&str; 2] = ["append", "incr"];
 /// When the load starts, in seconds. The second is for a server that is not ready at the first.
 const DELAYS_S: [u64; 2] = [2, 12];
 
 /// The probe asks only whether the server understands the requests, and leaves bugs in overwriting to
 /// the test.
-const PROBE_SETTINGS: [(&str, &str); 8] = [
+const PROBE_SETTINGS: [(&str, &str); 10] = [
     ("swarm.kinds_off", "100%"),
     ("workload.0.swarm", "off"),
     ("workload.0.keys", "0"),
     ("workload.0.reads", "0%"),
+    ("workload.0.shared", "0%"),
     ("check.final_fault", "none"),
     ("check.service_recovers", "off"),
+    ("check.majority_serves", "off"),
     ("check.service_healthy", "off"),
     ("check.bounds", ""),
 ];
@@ -43,13 +46,27 @@ type Settings = Vec<(String, String)>;
 pub(super) struct ServerAbilities {
     deletes: bool,
     value_size: u64,
+    /// The requests in flight of each client, if more than one.
+    in_flight: Option<u64>,
+    create_with: Option<&'static str>,
+}
+
+/// What is worth probing for in a storm.
+#[derive(Clone, Copy)]
+pub(super) struct WantedAbilities {
+    pub in_flight: u64,
+    pub create_command: bool,
 }
 
 impl ServerAbilities {
     /// The keys of `wire_put`.
-    pub fn settings(self) -> [(&'static str, String); 2] {
+    pub fn settings(self) -> Vec<(&'static str, String)> {
         let deletes = if self.deletes { DELETES } else { "0%" };
-        [("deletes", deletes.into()), ("value_size", show_size(Size(self.value_size)))]
+        let mut keys =
+            vec![("deletes", deletes.into()), ("value_size", show_size(Size(self.value_size)))];
+        keys.extend(self.in_flight.map(|count| ("in_flight", count.to_string())));
+        keys.extend(self.create_with.map(|command| ("create_with", command.into())));
+        keys
     }
 }
 
@@ -58,6 +75,7 @@ impl ServerAbilities {
 #[derive(Clone, Debug, Default)]
 pub struct ProbeReport {
     pub(super) abilities: ServerAbilities,
+    pub(super) timing: ServiceTiming,
     /// A sentence for each thing that the clients leave out.
     pub omissions: Vec<String>,
     /// The settings with which seed 0 fails, if a probe has found a bug and not just a limit.
@@ -73,7 +91,11 @@ struct Probe {
 
 impl Probe {
     fn with(self, deletes: bool, value_size: u64) -> Probe {
-        Probe { abilities: ServerAbilities { deletes, value_size }, ..self }
+        Probe { abilities: ServerAbilities { deletes, value_size, ..self.abilities }, ..self }
+    }
+
+    fn with_in_flight(self, in_flight: Option<u64>) -> Probe {
+        Probe { abilities: ServerAbilities { in_flight, ..self.abilities }, ..self }
     }
 
     fn settings(self) -> Settings {
@@ -119,46 +141,81 @@ pub(super) fn probe_server(
     session: &Session,
     scenario: &str,
     user_settings: &[(String, String)],
+    uncharged: &[(String, String)],
+    wanted: WantedAbilities,
 ) -> Result<ProbeReport, Error> {
     let mut crash_settings = None;
-    // Every shard must get the same scenario, and a probe that has failed must fail again.
-    let is_charged = charges_computation(&*session.load_scenario(scenario, user_settings)?);
-    let uncharged = [("computation", "ignored"), (COSTS_KEY, "")]
-        .map(|(key, value)| (key.into(), value.into()));
-    let uncharged: &[(String, String)] = if is_charged { &uncharged } else { &[] };
-    let mut report = find_abilities(user_settings, |probe| {
+    let mut run = |probe: Probe| {
         let scenario = session
             .load_scenario(scenario, &[user_settings, &probe.settings(), uncharged].concat())?;
         let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
         // A server may refuse or misread a request that it was not written for, but a crash is a bug.
-        // A later probe is a simpler one.
-        if run.outcome.verdict == Verdict::Fail && crash_note(&run).is_some() {
+        // A later probe is a simpler one. An unknown command, or more connections than the user has
+        // asked for, may be beyond what the server was meant to survive.
+        let ServerAbilities { create_with, in_flight, .. } = probe.abilities;
+        let is_ordinary = create_with.is_none() && in_flight.is_none();
+        if run.outcome.verdict == Verdict::Fail && crash_note(&run).is_some() && is_ordinary {
             crash_settings = Some(probe.settings());
         }
         Ok(run)
-    })?;
+    };
+    let (mut report, working) = find_abilities(user_settings, wanted.in_flight, &mut run)?;
+    if let Some(working) =
+        working.filter(|_| wanted.create_command && !is_set(user_settings, "create_with"))
+    {
+        report.abilities.create_with = find_create_command(working, &mut run)?;
+    }
     report.failing_settings = crash_settings.or(report.failing_settings);
     report.failing_settings.iter_mut().for_each(|settings| settings.extend_from_slice(uncharged));
     Ok(report)
 }
 
+/// What the user has set overrides the result, and may rule out what a probe would send.
+pub(super) fn is_set(user_settings: &[(String, String)], name: &str) -> bool {
+    user_settings.iter().any(|(key, _)| key.rsplit('.').next() == Some(name))
+}
+
+/// A command counts if a write of it is acknowledged, and is read back as it should be.
+fn find_create_command(
+    working: Probe,
+    mut run: impl FnMut(Probe) -> Result<OutcomeWithEvidence, Error>,
+) -> Result<Option<&'static str>, Error> {
+    for command in CREATE_COMMANDS {
+        let abilities = ServerAbilities { create_with: Some(command), ..working.abilities };
+        let probe = Probe { abilities, write_count: 2 * FEW_WRITES, ..working };
+        if run(probe)?.outcome.verdict == Verdict::Pass {
+            return Ok(Some(command));
+        }
+    }
+    Ok(None)
+}
+
+/// Also returns the plainest probe, if the server is known to pass it.
 fn find_abilities(
     user_settings: &[(String, String)],
+    in_flight: u64,
     mut run: impl FnMut(Probe) -> Result<OutcomeWithEvidence, Error>,
-) -> Result<ProbeReport, Error> {
+) -> Result<(ProbeReport, Option<Probe>), Error> {
     let mut report = ProbeReport::default();
     let mut probe =
         Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
-    // What the user has set overrides the result, and may rule out what a probe would send.
-    let is_set = |name| user_settings.iter().any(|(key, _)| key.rsplit('.').next() == Some(name));
-    let tries_deletes = !is_set("deletes");
-    let value_sizes: &[u64] = if is_set("value_size") { &[] } else { &VALUE_SIZES };
+    let tries_deletes = !is_set(user_settings, "deletes");
+    let value_sizes: &[u64] = if is_set(user_settings, "value_size") { &[] } else { &VALUE_SIZES };
+    let in_flight = Some(in_flight).filter(|_| !is_set(user_settings, "in_flight"));
+    // That is the way to test a server that fails in a probe.
     if !tries_deletes && value_sizes.is_empty() {
-        return Ok(report);
+        return Ok((report, None));
     }
-    let all = probe.with(tries_deletes, value_sizes.first().copied().unwrap_or(0));
-    if describe_problem(&run(all)?, 0).is_none() {
-        return Ok(ProbeReport { abilities: all.abilities, ..report });
+    let all = probe
+        .with(tries_deletes, value_sizes.first().copied().unwrap_or(0))
+        .with_in_flight(in_flight);
+    let first = run(all)?;
+    if describe_problem(&first, 0).is_none() {
+        return Ok((ProbeReport { abilities: all.abilities, ..report }, Some(probe)));
+    }
+    if in_flight.is_some() && crash_note(&first).is_some() {
+        // This shows whether the crash counts as a bug.
+        run(all.with_in_flight(None))?;
     }
     let mut plain = run(probe)?.outcome;
     if unsuccessful_count(&plain) > 0 && plain.violations.is_empty() {
@@ -167,7 +224,7 @@ fn find_abilities(
     }
     if plain.verdict != Verdict::Pass {
         let text = "deletes and larger values, because a probe with small values did not pass";
-        return Ok(ProbeReport { omissions: vec![text.into()], ..report });
+        return Ok((ProbeReport { omissions: vec![text.into()], ..report }, None));
     }
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain);
@@ -176,6 +233,14 @@ fn find_abilities(
             None => report.abilities.deletes = true,
             Some(problem) => report.omissions.push(format!(
                 "deletes (`--set deletes={DELETES}` sends them), which the probe ruled out: {problem}"
+            )),
+        }
+    }
+    if let Some(count) = in_flight {
+        match describe_problem(&run(probe.with_in_flight(in_flight))?, tolerated) {
+            None => report.abilities.in_flight = in_flight,
+            Some(problem) => report.omissions.push(format!(
+                "several connections for each client (`--set in_flight={count}` opens them), which the probe ruled out: {problem}"
             )),
         }
     }
@@ -198,5 +263,5 @@ fn find_abilities(
         ));
     }
     report.omissions.extend(smallest_failure);
-    Ok(report)
+    Ok((report, Some(probe)))
 }

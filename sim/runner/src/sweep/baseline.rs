@@ -169,6 +169,12 @@ impl BaselineFile {
         self.by_scenario.get(&current.scenario)
     }
 
+    /// Whether any baseline was measured with the load and the faults of `scenario`.
+    pub(crate) fn has_test_of(&self, scenario: &Scenario) -> bool {
+        let test = hash_of_test(scenario);
+        self.by_scenario.values().any(|baseline| baseline.test == test)
+    }
+
     /// Finds the metrics in which `current` is clearly worse.
     pub fn compare(&self, current: &Baseline) -> BaselineComparison {
         match self.counterpart(current) {

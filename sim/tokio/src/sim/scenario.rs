@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::show_duration;
-use runner::internal::{Table, Value, default_faults, fault_during_load};
+use runner::internal::{Table, Value, default_faults, fault_during_load, partial_partitions};
 use seed::registry::{Definition, Registry};
 
 use super::applicable::check_applies;
@@ -145,6 +145,9 @@ fn faults(spec: &Spec, names: &HostNames) -> Vec<Table> {
         fault.on =
             fault.on.into_iter().map(|name| names.canonical(&name).unwrap_or(name)).collect();
         faults.push(Table::new().set_all(fault.keys(&when)));
+    }
+    if spec.has_default_faults() {
+        faults.extend(partial_partitions(spec.mains.len() as u64, end));
     }
     faults
 }
