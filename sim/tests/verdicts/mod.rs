@@ -8,5 +8,6 @@ mod histories;
 mod incidents;
 mod own_node;
 mod recovery;
+mod replicas;
 mod stored_runs;
 mod vacuity;
