@@ -16,6 +16,7 @@
 //! | `computation` | charges the CPU time of threads, or warns that it is ignored |
 //! | `syscall` | the table of syscalls, and their handlers |
 //! | `process`, `fd`, `vfs`, `net` | processes and signals, descriptors, files, sockets |
+//! | `aio` | the contexts and rings of Linux AIO |
 //! | `abi` | Linux's numbers and structs as types |
 //! | `debug` | logs, traces, crash reports and gdb |
 //!
@@ -54,6 +55,7 @@
 //! ```
 
 mod abi;
+mod aio;
 mod assertions;
 mod boot;
 mod companions;

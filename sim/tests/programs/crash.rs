@@ -10,7 +10,7 @@ use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_comma
 use crate::programs::syscalls::require_tool;
 
 /// Returns the exit code, and stdout followed by stderr.
-fn crash(directory: &Path, arguments: &[&str]) -> (i32, String) {
+pub fn crash(directory: &Path, arguments: &[&str]) -> (i32, String) {
     let output = wavetank_command(directory, &[&["crash"], arguments].concat()).output().unwrap();
     (
         output.status.code().unwrap(),
@@ -26,7 +26,7 @@ fn crash_json(directory: &Path, arguments: &[&str]) -> Value {
 }
 
 /// A directory in which the file `db` has the text `old`.
-fn directory_with_db(name: &str) -> PathBuf {
+pub fn directory_with_db(name: &str) -> PathBuf {
     let directory = scratch_dir(name);
     fs::write(directory.join("db"), "old").unwrap();
     directory

@@ -1,5 +1,6 @@
 //! Tests of unmodified Linux programs on simulated hosts.
 
+mod aio;
 mod assertions;
 mod client_faults;
 pub mod clusters;

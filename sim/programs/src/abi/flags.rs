@@ -287,6 +287,36 @@ impl fmt::Display for FutexOperation {
     }
 }
 
+/// The `aio_lio_opcode` of an `iocb`. libc lacks the constants. Source: linux/aio_abi.h.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IocbCommand(pub u16);
+
+impl IocbCommand {
+    pub const PREAD: IocbCommand = IocbCommand(0);
+    pub const PWRITE: IocbCommand = IocbCommand(1);
+    pub const FSYNC: IocbCommand = IocbCommand(2);
+    pub const FDSYNC: IocbCommand = IocbCommand(3);
+    pub const POLL: IocbCommand = IocbCommand(5);
+    pub const PREADV: IocbCommand = IocbCommand(7);
+    pub const PWRITEV: IocbCommand = IocbCommand(8);
+}
+
+impl fmt::Display for IocbCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match *self {
+            IocbCommand::PREAD => "PREAD",
+            IocbCommand::PWRITE => "PWRITE",
+            IocbCommand::FSYNC => "FSYNC",
+            IocbCommand::FDSYNC => "FDSYNC",
+            IocbCommand::POLL => "POLL",
+            IocbCommand::PREADV => "PREADV",
+            IocbCommand::PWRITEV => "PWRITEV",
+            IocbCommand(other) => return write!(f, "{other}"),
+        };
+        write!(f, "IOCB_CMD_{name}")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -108,6 +108,7 @@ macro_rules! from_pod {
 }
 
 from_pod!(SigInfo, SigSet, SigAction, SigEvent, SignalFdInfo, SysInfo, ShmInfo, IfConf, IfReq);
+from_pod!(Iocb, IoEvent, AioRingHeader);
 
 /// The kernel's `struct sigaction`.
 #[derive(Clone, Copy, Debug, Default, Pod, Zeroable)]
@@ -198,6 +199,48 @@ pub struct IfConf {
 pub struct IfReq {
     pub ifr_name: [u8; 16],
     pub value: [u8; 24],
+}
+
+/// `struct iocb`, a request of Linux AIO.
+#[derive(Clone, Copy, Pod, Zeroable)]
+#[repr(C)]
+pub struct Iocb {
+    pub aio_data: u64,
+    pub aio_key: u32,
+    pub aio_rw_flags: u32,
+    pub aio_lio_opcode: u16,
+    pub aio_reqprio: i16,
+    pub aio_fildes: i32,
+    pub aio_buf: u64,
+    pub aio_nbytes: u64,
+    pub aio_offset: i64,
+    pub aio_reserved2: u64,
+    pub aio_flags: u32,
+    pub aio_resfd: i32,
+}
+
+/// `struct io_event`.
+#[derive(Clone, Copy, Pod, Zeroable)]
+#[repr(C)]
+pub struct IoEvent {
+    pub data: u64,
+    pub obj: u64,
+    pub res: i64,
+    pub res2: i64,
+}
+
+/// The fields of `struct aio_ring` that precede the events.
+#[derive(Clone, Copy, Default, Pod, Zeroable)]
+#[repr(C)]
+pub struct AioRingHeader {
+    pub id: u32,
+    pub nr: u32,
+    pub head: u32,
+    pub tail: u32,
+    pub magic: u32,
+    pub compat_features: u32,
+    pub incompat_features: u32,
+    pub header_length: u32,
 }
 
 /// The fields of `struct linux_dirent64` that precede the name.

@@ -1,8 +1,10 @@
-//! Reading and writing, for every kind of file. Disk I/O completes after the simulated disk's
+//! Reading, writing and fsync, for every kind of file. Disk I/O completes after the simulated disk's
 //! latency and cannot be interrupted. Other I/O completes immediately or blocks until the file is
 //! ready.
 
 use std::cell::Cell;
+
+use filesystem::SyncScope;
 
 use super::{FileKind, OpenFile};
 use crate::abi::{Errno, MessageFlags, OpenFlags, Signal, SysResult};
@@ -144,5 +146,26 @@ impl OpenFile {
             }
         }
         Ok(data.len())
+    }
+
+    /// Whether [`OpenFile::sync`] accepts the file.
+    pub fn can_sync(&self) -> bool {
+        matches!(self.kind, FileKind::Regular(_) | FileKind::Directory(_) | FileKind::ReadOnly(_))
+    }
+
+    /// `fsync`, or `fdatasync` unless `with_attributes` is set.
+    pub async fn sync(&self, ctx: &Context, with_attributes: bool) -> SysResult {
+        match &self.kind {
+            FileKind::Regular(file) => file.sync(ctx, 0..u64::MAX, with_attributes).await,
+            FileKind::Directory(directory) => {
+                let place = directory.location.place(ctx);
+                let Some(node) = place.entry.node() else { return Ok(()) };
+                let errors = directory.errors(node);
+                node.mount.sync(SyncScope::Directory(node.number)).await?;
+                errors.check_file()
+            }
+            FileKind::ReadOnly(_) => Ok(()),
+            _ => Err(Errno::EINVAL),
+        }
     }
 }

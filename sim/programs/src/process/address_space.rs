@@ -10,6 +10,7 @@ use std::rc::Rc;
 use filesystem::RangeSet;
 use host::NoteKind;
 
+use crate::aio::AioContexts;
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::tracer::call_sites::CallSites;
@@ -42,6 +43,7 @@ pub struct AddressSpace {
     pub mapped_files: RefCell<Vec<(RangeSet, Rc<OpenFile>)>>,
     /// The paths that the program knows for the mapped files of its image, by their real paths.
     file_names: RefCell<BTreeMap<PathBuf, String>>,
+    pub aio: AioContexts,
     pub guards: RefCell<Guards>,
     pub write_tracker: RefCell<Option<Rc<WriteTracker>>>,
     /// The code of the files that contain the runtime of a sanitizer.
@@ -96,6 +98,7 @@ impl AddressSpace {
             addresses.remove(range.clone());
             !addresses.is_empty()
         });
+        self.aio.on_unmap(range);
     }
 
     /// Whether a breakpoint at `address` would corrupt the jump of a redirected instruction.

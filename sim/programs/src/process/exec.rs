@@ -85,6 +85,7 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
     closed.into_iter().for_each(|file| ctx.machine.vfs.locks.on_close(process, &file));
     process.signals.on_exec(process.pid);
     process.timers.delete_posix_timers();
+    process.address_space().aio.on_exit_or_exec(process.host_pid);
     process.exec_or_exit.notify();
     let thread = Thread::add(&ctx.machine, process, process.pid, tracee);
     thread.cpu_time.set(ctx.thread.cpu_time.get());

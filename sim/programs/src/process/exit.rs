@@ -71,6 +71,7 @@ pub fn exit_process(machine: &Rc<Machine>, process: &Rc<Process>, status: WaitSt
     real_memory::remove(process.host_pid);
     threads.iter().for_each(|thread| thread.remove(machine));
     process.timers.delete_all();
+    process.address_space().aio.on_exit_or_exec(process.host_pid);
     drop(process.files.take());
     // A child of `vfork` has its parent's mappings.
     if process.address_space().id == u64::from(process.pid) {

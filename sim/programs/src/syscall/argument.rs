@@ -119,6 +119,10 @@ pub struct OutSockaddr(pub u64);
 #[derive(Clone, Copy)]
 pub struct PollFds(pub Ptr<pollfd>);
 
+/// An array of pointers to `iocb`. The previous argument is its length.
+#[derive(Clone, Copy)]
+pub struct IocbArray(pub Ptr<u64>);
+
 /// A value that the syscall writes.
 pub struct Out<T>(pub Ptr<T>);
 
@@ -152,6 +156,8 @@ arguments! {
         let len = call.result.and(call.memory.read(Ptr::new(call.next)).ok())?;
         strace::sockaddr(call.memory, this.0, len)
     };
+    IocbArray: |value| IocbArray(Ptr::new(value)),
+        |this, call| strace::iocbs(call.memory, this.0, call.previous as usize);
     PollFds, IS_OUTPUT: |value| PollFds(Ptr::new(value)),
         |this, call| strace::array(call.memory, this.0, call.next as usize);
 }

@@ -87,27 +87,12 @@ fn non_negative(value: i64) -> SysResult<u64> {
     u64::try_from(value).map_err(|_| Errno::EINVAL)
 }
 
-async fn sync_file(ctx: &Context, fd: Fd, with_attributes: bool) -> SysResult {
-    match &ctx.file(fd)?.kind {
-        FileKind::Regular(file) => file.sync(ctx, 0..u64::MAX, with_attributes).await,
-        FileKind::Directory(directory) => {
-            let place = directory.location.place(ctx);
-            let Some(node) = place.entry.node() else { return Ok(()) };
-            let errors = directory.errors(node);
-            node.mount.sync(SyncScope::Directory(node.number)).await?;
-            errors.check_file()
-        }
-        FileKind::ReadOnly(_) => Ok(()),
-        _ => Err(Errno::EINVAL),
-    }
-}
-
 pub async fn fsync(ctx: &Context, fd: Fd) -> SysResult {
-    sync_file(ctx, fd, true).await
+    ctx.file(fd)?.sync(ctx, true).await
 }
 
 pub async fn fdatasync(ctx: &Context, fd: Fd) -> SysResult {
-    sync_file(ctx, fd, false).await
+    ctx.file(fd)?.sync(ctx, false).await
 }
 
 pub async fn sync(ctx: &Context) -> SysResult {

@@ -22,7 +22,7 @@ fn optional_position(offset: i64) -> SysResult<Option<u64>> {
 }
 
 /// The status flags that have the same effect as `flags`.
-fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
+pub(super) fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
     if flags.contains(ReadWriteFlags::RWF_NOWAIT) || !ReadWriteFlags::all().contains(flags) {
         return Err(ctx.refuse(flags, Errno::EOPNOTSUPP));
     }
@@ -38,11 +38,16 @@ fn status_flags(ctx: &Context, flags: ReadWriteFlags) -> SysResult<OpenFlags> {
         .collect())
 }
 
-/// Looks up the file of a transfer. With `O_DIRECT`, the buffers must be aligned.
+/// Looks up the file of a transfer.
 fn file_for(ctx: &Context, fd: Fd, buffers: &Buffers) -> SysResult<Rc<OpenFile>> {
     let file = ctx.file(fd)?;
+    check_buffer_alignment(&file, buffers).map(|()| file)
+}
+
+/// With `O_DIRECT`, the buffers must be aligned.
+pub(super) fn check_buffer_alignment(file: &OpenFile, buffers: &Buffers) -> SysResult {
     let is_direct = matches!(file.kind, FileKind::Regular(_)) && file.has_flag(OpenFlags::O_DIRECT);
-    if is_direct && !buffers.is_aligned(SECTOR_BYTES) { Err(Errno::EINVAL) } else { Ok(file) }
+    if is_direct && !buffers.is_aligned(SECTOR_BYTES) { Err(Errno::EINVAL) } else { Ok(()) }
 }
 
 async fn read_into(

@@ -2,6 +2,7 @@
 //! async function if it can block, whose parameters are typed and named as in the man page. Their
 //! types also tell `strace` how to print them.
 
+mod aio;
 mod argument;
 mod attributes;
 mod copy;
@@ -14,6 +15,7 @@ mod futex;
 mod handler;
 mod inotify;
 mod io;
+mod iocb;
 mod locks;
 mod memory;
 mod message;
@@ -146,13 +148,11 @@ fn admit_outputs(ctx: &Context, handler: &handler::Handler, args: SyscallArgs) -
 
 /// Tells even a passing run if a refusal makes the program do its I/O with other code than on Linux.
 fn note_fallback(ctx: &Context, number: u64) {
-    let interface = match Sysno::new(number as usize) {
-        Some(Sysno::io_uring_setup) => "io_uring",
-        Some(Sysno::io_setup) => "Linux AIO",
-        _ => return,
-    };
+    if number != Sysno::io_uring_setup as u64 {
+        return;
+    }
     let image = ctx.process().image();
-    let text = format!("{} was refused {interface}, so the run tested its fallback", image.name());
+    let text = format!("{} was refused io_uring, so the run tested its fallback", image.name());
     ctx.machine.host.note(NoteKind::Unchecked, &text);
 }
 

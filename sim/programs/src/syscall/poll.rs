@@ -17,14 +17,14 @@ use crate::sched::WaitQueue;
 
 /// What a wait does when its process is stopped and continued.
 #[derive(Clone, Copy)]
-enum AfterStop {
+pub(super) enum AfterStop {
     Resumes,
     Fails,
 }
 
 /// Calls `check` until it counts a ready file or the timeout passes, with `mask` as the signal mask.
 /// `check` also returns the queues that announce a change.
-async fn wait_until_ready(
+pub(super) async fn wait_until_ready(
     ctx: &Context,
     timeout: Option<Duration>,
     mask: Option<SigSet>,

@@ -9,6 +9,7 @@ use crate::abi::structs::{FromUser, rusage};
 use crate::abi::{
     AtFlags, CloneFlags, Errno, Fd, IdType, Pid, Ptr, SigInfo, SysResult, WaitOptions, WaitStatus,
 };
+use crate::aio;
 use crate::context::Context;
 use crate::process::{Process, exec, exit, spawn};
 
@@ -38,11 +39,17 @@ pub async fn vfork(ctx: &Context) -> SysResult<Pid> {
     clone_process(ctx, CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK).await
 }
 
-pub fn execve(ctx: &Context, pathname: PathPtr, argv: StringArray, envp: StringArray) -> SysResult {
+pub async fn execve(
+    ctx: &Context,
+    pathname: PathPtr,
+    argv: StringArray,
+    envp: StringArray,
+) -> SysResult {
+    aio::finish_before_exit(ctx).await;
     exec::execute(ctx, &pathname.read(ctx)?, argv.read(ctx.memory())?, envp.read(ctx.memory())?)
 }
 
-pub fn execveat(
+pub async fn execveat(
     ctx: &Context,
     dirfd: Fd,
     pathname: PathPtr,
@@ -51,6 +58,7 @@ pub fn execveat(
     flags: AtFlags,
 ) -> SysResult {
     flags.allow_only(AtFlags::AT_EMPTY_PATH | AtFlags::AT_SYMLINK_NOFOLLOW)?;
+    aio::finish_before_exit(ctx).await;
     if pathname.resolve(ctx, dirfd, flags)?.entry.link_target().is_some() {
         return Err(Errno::ELOOP);
     }
@@ -61,11 +69,15 @@ pub fn execveat(
     exec::execute(ctx, &path, argv.read(ctx.memory())?, envp.read(ctx.memory())?)
 }
 
-pub fn exit(ctx: &Context, status: i32) -> SysResult {
+pub async fn exit(ctx: &Context, status: i32) -> SysResult {
+    if ctx.process().threads.borrow().len() == 1 {
+        aio::finish_before_exit(ctx).await;
+    }
     exit::exit_thread(ctx, status as u8)
 }
 
-pub fn exit_group(ctx: &Context, status: i32) -> SysResult {
+pub async fn exit_group(ctx: &Context, status: i32) -> SysResult {
+    aio::finish_before_exit(ctx).await;
     exit::exit_process(&ctx.machine, ctx.process(), WaitStatus::Exited(status as u8));
     Ok(())
 }

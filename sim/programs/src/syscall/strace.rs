@@ -8,7 +8,10 @@ use std::pin::pin;
 use super::argument::{Address as RawAddress, Argument, Formatter, Surroundings};
 use super::table::{self, Support};
 use crate::abi::structs::*;
-use crate::abi::{Errno, Events, PollEvents, Ptr, SigInfo, SigSet, Symbolic, SysResult};
+use crate::abi::{
+    Errno, Events, IocbCommand, PollEvents, Ptr, ReadWriteFlags, SigInfo, SigSet, Symbolic,
+    SysResult,
+};
 use crate::context::Context;
 use crate::debug::LogSource;
 use crate::net::Address;
@@ -180,6 +183,15 @@ pub fn array<T: FromUser + Describe>(
     Some(list(elements?.into_iter(), count))
 }
 
+pub fn iocbs(memory: Memory, pointers: Ptr<u64>, count: usize) -> Option<String> {
+    let addresses = memory.read_array(pointers, count.min(ELEMENTS_SHOWN)).ok()?;
+    let describe = |at: u64| {
+        let iocb = memory.read(Ptr::<Iocb>::new(at)).ok();
+        iocb.and_then(|iocb| iocb.describe(memory)).unwrap_or_else(|| address(at))
+    };
+    Some(list(addresses.into_iter().map(describe), count))
+}
+
 pub fn sockaddr(memory: Memory, address: u64, len: u32) -> Option<String> {
     let bytes = memory.read_bytes(address, (len as usize).min(ADDRESS_BYTES_MAX)).ok()?;
     let is_ipv4 = u16::from_prefix(&bytes)? == libc::AF_INET as u16;
@@ -251,6 +263,14 @@ describe! {
         let name = name.unwrap_or_else(|| address(message.msg_name as u64));
         Some(format!("{{msg_name={name}, msg_iov={iov}, msg_controllen={}}}", message.msg_controllen))
     };
+    Iocb: |iocb, _| {
+        let Iocb { aio_data, aio_fildes, aio_nbytes, aio_offset, .. } = iocb;
+        let opcode = IocbCommand(iocb.aio_lio_opcode);
+        let flags = ReadWriteFlags::from_bits32(iocb.aio_rw_flags);
+        Some(format!("{{aio_data={aio_data:#x}, aio_rw_flags={flags}, aio_lio_opcode={opcode}, \
+            aio_fildes={aio_fildes}, aio_nbytes={aio_nbytes}, aio_offset={aio_offset}}}"))
+    };
+    IoEvent: |event, _| Some(format!("{{data={:#x}, obj={:#x}, res={}}}", event.data, event.obj, event.res));
     SigSet: |set, _| Some(signals(set));
     SigInfo: |info, _| Some(format!("{{si_signo={}, si_code={}, si_pid={}}}", info.signal(), info.si_code, info.si_pid));
     SigAction: |action, _| {

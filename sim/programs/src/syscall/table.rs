@@ -6,8 +6,8 @@ use syscalls::Sysno;
 
 use super::handler::{Handler, IntoHandler};
 use super::{
-    attributes, copy, credentials, descriptor, directory, file, futex, inotify, io, locks, memory,
-    message, metadata, poll, prctl, process, signal, socket, splice, system, time,
+    aio, attributes, copy, credentials, descriptor, directory, file, futex, inotify, io, locks,
+    memory, message, metadata, poll, prctl, process, signal, socket, splice, system, time,
 };
 use crate::abi::Errno;
 use crate::tracer::seccomp::NATIVE_SYSCALLS;
@@ -60,7 +60,7 @@ const REFUSED: &[(Errno, &[Sysno])] = &[
         syscalls! {
             futex_waitv sched_setattr sched_getattr get_mempolicy set_mempolicy mbind
             pkey_alloc pkey_mprotect userfaultfd pidfd_open pidfd_send_signal pidfd_getfd kcmp ptrace
-            process_vm_readv process_vm_writev io_setup io_uring_setup io_uring_enter
+            process_vm_readv process_vm_writev io_uring_setup io_uring_enter
             io_uring_register vmsplice openat2 fspick fanotify_init seccomp
             bpf perf_event_open landlock_create_ruleset
         },
@@ -85,6 +85,7 @@ const SUPERSEDED: &[Sysno] = syscalls! { clone3 rseq };
 
 fn build() -> Vec<Option<Support>> {
     let handled = handlers! {
+        aio: io_setup io_destroy io_submit io_cancel io_getevents io_pgetevents;
         attributes: umask chmod fchmod fchmodat fchmodat2 chown lchown fchown fchownat utime utimes
             futimesat utimensat;
         copy: sendfile copy_file_range;

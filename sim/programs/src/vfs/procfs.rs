@@ -53,6 +53,8 @@ const SYSTEM_FILES: &[SystemFile] = &[
     }),
     ("/proc/mounts", mounts),
     ("/proc/stat", system_stat),
+    ("/proc/sys/fs/aio-max-nr", |_| format!("{}\n", crate::aio::EVENTS_MAX)),
+    ("/proc/sys/fs/aio-nr", |ctx| format!("{}\n", crate::aio::reserved_events(&ctx.machine))),
     ("/proc/sys/fs/file-max", |_| "1048576\n".into()),
     ("/proc/sys/kernel/cap_last_cap", |_| format!("{LAST_CAPABILITY}\n")),
     ("/proc/sys/kernel/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
