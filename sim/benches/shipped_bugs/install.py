@@ -10,7 +10,8 @@ A version is one or more pins, separated by spaces. A pin without a source has t
     cargo:NAME=VERSION      crates.io; a direct or indirect dependency of the server, in the range that it allows
 
 With a server, PREFIX/bin/server runs that server on the version. A server is one of servers/NAME.py, servers/NAME.js,
-servers/NAME/Cargo.toml and servers/NAME/main.go.
+servers/NAME/Cargo.toml, servers/NAME/main.go and servers/NAME/main.c. The last names the static libraries that it takes
+from Debian's packages in a line `// Libraries: FLAGS`.
 """
 
 import argparse
@@ -130,6 +131,12 @@ def build_rust_server(package: Path, crates: list[str], executable: Path) -> Non
         shutil.move(next(Path(root, "bin").iterdir()), executable)
 
 
+def build_c_server(source: Path, prefix: Path, executable: Path) -> None:
+    libraries = " ".join(re.findall(r"^// Libraries: (.*)", source.read_text(), re.MULTILINE)).split()
+    paths = [f"-I{prefix}/usr/include", f"-L{prefix}/usr/lib/x86_64-linux-gnu"]
+    run("cc", "-O2", "-g", "-Wall", "-pthread", *paths, "-o", executable, source, *libraries)
+
+
 def build_server(server: str, crates: list[str], prefix: Path) -> None:
     sources = prefix / "servers"
     for file in server_files(server):
@@ -147,6 +154,8 @@ def build_server(server: str, crates: list[str], prefix: Path) -> None:
         write_launcher(executable, f'exec node "$prefix/servers/{server}.js"')
     elif (sources / server / "Cargo.toml").exists():
         build_rust_server(sources / server, crates, executable)
+    elif (sources / server / "main.c").exists():
+        build_c_server(sources / server / "main.c", prefix, executable)
     else:
         go = shutil.which("go") or install(GO_COMPILER) / "bin/go"
         variables = {"GO111MODULE": "off", "GOPATH": str(prefix / "usr/share/gocode"), "CGO_ENABLED": "0"}
