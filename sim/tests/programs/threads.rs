@@ -61,6 +61,20 @@ fn a_hold_never_leaves_the_trap_flag_set() {
 }
 
 #[test]
+fn the_steps_of_a_hold_give_the_results_of_the_real_cpu() {
+    let body = format!(
+        "duration = '90s'
+        fault = [{{ kind = 'thread_holds', when = '0s', share = '100%', longest = '1ms' }}]
+        workload = [{{ kind = 'program', run = 'sleep 80', count = 1 }}]
+        cluster.hosts = 1
+        cluster.program = '{}'",
+        super::cost::compile("emulated.c", "emulated", &[])
+    );
+    let directory = write_cluster("emulated", &body);
+    assert_output(&directory, "run s.toml --trace full", 0, &["prints: all agree"]);
+}
+
+#[test]
 fn a_held_or_paused_server_may_still_exit_because_of_a_failed_fsync() {
     for delay in ["kind = 'pause'", "kind = 'thread_stall', thread = 'sh'"] {
         let body = format!(

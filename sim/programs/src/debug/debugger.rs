@@ -106,7 +106,7 @@ impl Debugger {
         self.session.replace(session);
     }
 
-    fn is_debugging(&self, process: &Process) -> bool {
+    pub fn is_debugging(&self, process: &Process) -> bool {
         self.session.borrow().as_ref().is_some_and(|session| session.process().pid == process.pid)
     }
 

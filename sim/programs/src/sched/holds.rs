@@ -2,8 +2,8 @@
 //! and for how long.
 //!
 //! A hold that begins after a syscall may be moved up to [`STEPS_MAX`] instructions further, by
-//! single-stepping. That opens races whose window has no syscall. The number of steps comes from the
-//! seed, so the thread stops at the same instruction in every run.
+//! emulating or single-stepping them. That opens races whose window has no syscall. The number of
+//! steps comes from the seed, so the thread stops at the same instruction in every run.
 
 use std::io;
 use std::time::Duration;
@@ -14,11 +14,14 @@ use iced_x86::Mnemonic::{Iretq, Popf, Popfq, Pushf, Pushfq, Syscall};
 
 use crate::abi::Signal;
 use crate::context::Context;
-use crate::tracer::instructions::decode;
-use crate::tracer::{Stop, WATCHDOG_SIGNAL};
+use crate::tracer::emulator::Emulator;
+use crate::tracer::{Stop, WATCHDOG_SIGNAL, sys};
 
-/// A step takes about 20 us.
+/// A step takes about 1 us if it is emulated, and 20 us otherwise.
 const STEPS_MAX: u64 = 512;
+/// The first steps are never emulated. One may only leave the syscall, and the next one then meets
+/// any pending signal.
+const REAL_STEPS_MIN: u64 = 2;
 /// One in this many holds stays at its syscall.
 const HOLDS_PER_UNMOVED_HOLD: u64 = 8;
 
@@ -82,8 +85,13 @@ pub async fn wait(ctx: &Context) {
 pub fn step(ctx: &Context, steps: u64) -> io::Result<Option<Stop>> {
     let tracee = &ctx.thread.tracee;
     let space = ctx.process().address_space();
+    // gdb sees only real steps, and only the real CPU maintains a shadow stack.
+    let may_emulate = !ctx.machine.debugger.is_debugging(ctx.process())
+        && !sys::has_shadow_stack(tracee.host_tid);
+    let mut emulator = Emulator::load(tracee)?;
     for done in 0.. {
-        let address = tracee.registers()?.rip;
+        let instruction = emulator.next_instruction();
+        let address = instruction.ip();
         // The vDSO reads the time in several instructions, and the next turn changes it.
         if done >= steps && !space.pages.code().contains(&address) {
             break;
@@ -91,16 +99,22 @@ pub fn step(ctx: &Context, steps: u64) -> io::Result<Option<Stop>> {
         let enters_stub = space.is_inside_jump(address + 1);
         // `pushf` would reveal the trap flag. After `popf` or `iret`, Linux takes the flag for the
         // program's own and leaves it set. Source: `enable_single_step` in arch/x86/kernel/step.c.
-        let mnemonic = decode(ctx.memory(), address).mnemonic();
+        let mnemonic = instruction.mnemonic();
         if enters_stub || matches!(mnemonic, Syscall | Pushf | Pushfq | Popf | Popfq | Iretq) {
             break;
         }
+        if may_emulate && done >= REAL_STEPS_MIN && emulator.execute(&instruction) {
+            continue;
+        }
+        emulator.store()?;
         ctx.machine.debugger.before_instruction(ctx)?;
         while let Some(stop) = tracee.step(Signal::NONE)? {
             if stop != Stop::Signal(WATCHDOG_SIGNAL) {
                 return Ok(Some(stop));
             }
         }
+        emulator = Emulator::load(tracee)?;
     }
+    emulator.store()?;
     Ok(None)
 }

@@ -6,6 +6,7 @@ pub mod call_sites;
 pub mod child;
 pub mod confined;
 pub mod elf;
+pub mod emulator;
 pub mod fast_path_code;
 pub mod instructions;
 mod jump;

@@ -55,6 +55,9 @@ const NT_X86_XSTATE: usize = 0x202;
 /// An upper bound on the size of that set, including AMX tiles.
 const XSTATE_BYTES_MAX: usize = 16 << 10;
 
+/// The register set that has the shadow stack pointer.
+const NT_X86_SHSTK: usize = 0x204;
+
 /// Makes a new process report the events that the tracer needs.
 pub(super) fn set_options(process: HostPid) -> io::Result<()> {
     ptrace(libc::PTRACE_SETOPTIONS, process, 0, PTRACE_OPTIONS as usize)
@@ -171,6 +174,13 @@ pub fn vector_registers(thread: HostPid) -> io::Result<Vec<u8>> {
     ptrace(libc::PTRACE_GETREGSET, thread, NT_X86_XSTATE, &raw mut buffer as usize)?;
     state.truncate(buffer.iov_len);
     Ok(state)
+}
+
+/// Whether the CPU checks the thread's returns against a shadow stack.
+pub fn has_shadow_stack(thread: HostPid) -> bool {
+    let mut pointer = 0_u64;
+    let mut buffer = libc::iovec { iov_base: (&raw mut pointer).cast(), iov_len: size_of::<u64>() };
+    ptrace(libc::PTRACE_GETREGSET, thread, NT_X86_SHSTK, &raw mut buffer as usize).is_ok()
 }
 
 /// The detail of the event that `thread` has just reported: the id of a new thread, or the data of
