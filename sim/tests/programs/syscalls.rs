@@ -112,6 +112,12 @@ fn exec_and_exit_release_futexes_as_the_real_kernel_does() {
 }
 
 #[test]
+fn mappings_of_many_real_files_have_the_right_data() {
+    let program = super::cost::compile("mapped_files.c", "mapped_files", &[]);
+    assert_matches_native("mapped_files", &[&program], 4);
+}
+
+#[test]
 fn spinning_thread_is_descheduled() {
     let path = write_scenario("spins", &format!("{} spins", conform_example_path().display()), "");
     assert_eq!(client_output(&path, "1"), ["seen"]);

@@ -83,6 +83,7 @@ pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>
     let (kept, closed) = process.files().split_for_exec();
     process.files.replace(Rc::new(kept));
     closed.into_iter().for_each(|file| ctx.machine.vfs.locks.on_close(process, &file));
+    process.open_real_files.on_exec();
     process.signals.on_exec(process.pid);
     process.timers.delete_posix_timers();
     process.address_space().aio.on_exit_or_exec(process.host_pid);

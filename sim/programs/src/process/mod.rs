@@ -35,6 +35,7 @@ use crate::computation::ProcessComputation;
 use crate::fd::{FdTable, FileKind, OpenFile};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
+use crate::tracer::real_files::OpenRealFiles;
 use crate::tracer::{HostPid, Memory, maps};
 use crate::vfs::Location;
 use credentials::Credentials;
@@ -82,6 +83,7 @@ pub struct Process {
     image: RefCell<Rc<Image>>,
     address_space: RefCell<Rc<AddressSpace>>,
     files: RefCell<Rc<FdTable>>,
+    pub open_real_files: OpenRealFiles,
     pub working_directory: RefCell<Rc<Location>>,
     pub umask: Cell<u32>,
     pub credentials: RefCell<Credentials>,
@@ -143,6 +145,7 @@ impl Process {
             image: RefCell::default(),
             address_space: RefCell::new(address_space),
             files: RefCell::new(files),
+            open_real_files: OpenRealFiles::default(),
             working_directory: RefCell::new(working_directory),
             umask: Cell::new(0o022),
             credentials: RefCell::new(

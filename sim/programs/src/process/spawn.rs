@@ -131,6 +131,8 @@ pub async fn clone(
     // Every real process is a child of the simulator, which reaps it. No program gets a real
     // SIGCHLD.
     real_flags.set(CloneFlags::CLONE_PARENT, !is_thread);
+    // Each process has one real descriptor table, which `Process::open_real_files` describes.
+    real_flags.set(CloneFlags::CLONE_FILES, is_thread);
     let real_args = [real_flags.bits().into(), stack, 0, 0, tls, 0];
     let group = (!is_thread).then_some(ctx.process().host_group);
     let tracee = ctx.thread.tracee.inject_clone(real_args, group).inspect_err(|errno| {
@@ -207,6 +209,7 @@ fn add_child(ctx: &Context, pid: Pid, host_pid: HostPid, flags: CloneFlags) -> R
         group: Cell::new(parent.group.get()),
         session: Cell::new(parent.session.get()),
         image: RefCell::new(parent.image()),
+        open_real_files: parent.open_real_files.clone(),
         umask: Cell::new(parent.umask.get()),
         limits: parent.limits.clone(),
         credentials: parent.credentials.clone(),

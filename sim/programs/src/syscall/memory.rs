@@ -62,7 +62,7 @@ pub async fn mmap(
     let is_private_code = is_code && !flags.contains(MapFlags::MAP_SHARED);
     let (address, scan) = match &file.kind {
         FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {
-            let address = map_real_file(ctx, &real.real_path, false, request)?;
+            let address = map_real_file(ctx, &real.real_path, request)?;
             if real.lower.is_some() {
                 ctx.process().address_space().name_file(&real.real_path, &real.path);
             }

@@ -12,7 +12,7 @@ use super::sys::{self, HostPid, RunUntil, Stop};
 use super::{real_limits, reap};
 use crate::abi::Signal;
 
-/// The only real descriptor of a traced process.
+/// The only real descriptor of a traced process, apart from those of `real_files`.
 pub const INHERITED_FD: RawFd = 0;
 /// The stack of a new process until its `execve`.
 const SPAWN_STACK_BYTES: usize = 64 << 10;

@@ -15,6 +15,7 @@ mod memory;
 mod page_ioctls;
 pub mod preflight;
 pub mod rdtsc_sites;
+pub mod real_files;
 pub mod real_limits;
 pub mod real_memory;
 mod scan;

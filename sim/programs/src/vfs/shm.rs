@@ -10,7 +10,7 @@ use std::rc::{Rc, Weak};
 
 use syscalls::Sysno;
 
-use super::mappings::{MapRequest, map_real_file, memory_file, path_for_tracees};
+use super::mappings::{MapRequest, map_memory_file, memory_file};
 use crate::abi::structs::ShmInfo;
 use crate::abi::{Errno, MapFlags, Protection, SysResult};
 use crate::context::Context;
@@ -67,7 +67,7 @@ impl Segments {
         };
         request.prot.set(Protection::PROT_WRITE, !is_read_only);
         request.flags.set(MapFlags::MAP_FIXED, addr != 0);
-        let address = map_real_file(ctx, &path_for_tracees(&segment.memory), true, request)?;
+        let address = map_memory_file(ctx, &segment.memory, request)?;
         segment.attachments.push((Rc::downgrade(ctx.process()), address));
         Ok(address)
     }

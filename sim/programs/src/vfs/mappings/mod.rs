@@ -19,7 +19,9 @@ use std::time::Duration;
 
 use filesystem::PAGE_BYTES;
 
-pub use real::{MapRequest, copy_to_memory_file, map_real_file, memory_file, path_for_tracees};
+pub use real::{
+    MapRequest, copy_to_memory_file, map_memory_file, map_real_file, memory_file, path_for_tracees,
+};
 
 use super::{Node, NodeId, RegularFile, regular};
 use crate::abi::{Errno, MapFlags, SysResult};
@@ -74,7 +76,7 @@ impl Mappings {
         let shadow =
             self.shadow(file.node()).map_or_else(|| self.create_shadow(&ctx.machine, file), Ok)?;
         let path = path_for_tracees(&shadow.memory);
-        let address = map_real_file(ctx, &path, true, request)?;
+        let address = map_memory_file(ctx, &shadow.memory, request)?;
         ctx.process().address_space().has_mapped_shadow.set(true);
         if request.flags.contains(MapFlags::MAP_SHARED) {
             shadow.is_writable.update(|was_writable| was_writable || may_write);

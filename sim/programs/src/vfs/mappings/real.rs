@@ -1,9 +1,8 @@
-//! Makes a traced process map a file that exists for the real kernel: it opens, maps and closes it.
+//! Makes a traced process map a file that exists for the real kernel.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use syscalls::Sysno;
 use crate::abi::{Errno, MapFlags, Protection, SysResult};
 use crate::context::Context;
 use crate::quota::COMMITTED_BYTES_MAX;
+use crate::tracer::real_files;
 use crate::tracer::seccomp::NATIVE_MAPPING_BYTES_MAX;
 
 /// The arguments of `mmap`, apart from the file.
@@ -63,20 +63,21 @@ impl MapRequest {
     }
 }
 
-/// Makes the thread map a file of the real machine, and returns the address.
-pub fn map_real_file(
-    ctx: &Context,
-    path: &Path,
-    is_writable: bool,
-    request: MapRequest,
-) -> SysResult<u64> {
-    let scratch = ctx.process().address_space().pages.scratch();
-    ctx.memory().write_bytes(scratch, &[path.as_os_str().as_bytes(), &[0]].concat())?;
-    let access = if is_writable { libc::O_RDWR } else { libc::O_RDONLY };
-    let real_fd =
-        ctx.thread.tracee.inject(Sysno::open, &[scratch, (access | libc::O_CLOEXEC) as u64])?;
+/// Makes the thread map a read-only file of the real machine, and returns the address.
+pub fn map_real_file(ctx: &Context, path: &Path, request: MapRequest) -> SysResult<u64> {
+    let process = ctx.process();
+    let pages = process.address_space().pages;
+    request.inject(ctx, process.open_real_files.descriptor(&ctx.thread.tracee, pages, path)?)
+}
+
+/// Makes the thread map a [`memory_file`], and returns the address. The file does not stay open,
+/// because its memory has to be freed and its path is reused.
+pub fn map_memory_file(ctx: &Context, file: &File, request: MapRequest) -> SysResult<u64> {
+    let tracee = &ctx.thread.tracee;
+    let pages = ctx.process().address_space().pages;
+    let real_fd = real_files::open(tracee, pages, &path_for_tracees(file), libc::O_RDWR)?;
     let address = request.inject(ctx, real_fd);
-    ctx.thread.tracee.inject(Sysno::close, &[real_fd as u64])?;
+    tracee.inject(Sysno::close, &[real_fd as u64])?;
     address
 }
 
