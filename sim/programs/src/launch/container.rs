@@ -56,6 +56,8 @@ impl ImageSettings {
         if !self.has_image() {
             return Ok(None);
         }
+        // This may start a container engine, on the tracer's thread.
+        crate::tracer::affinity::release_tracer();
         let image = images::open(&self.image.0, directory).map_err(|error| error.to_string())?;
         let name = if self.user.0.is_empty() { &image.config.user } else { &self.user.0 };
         let (user, home) = users::look_up(&image, name)

@@ -11,6 +11,8 @@ use std::process::{Command, Stdio};
 
 use host::Mutex;
 
+use crate::tracer::affinity;
+
 pub const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 pub const USER_COMMANDS: &str = "/wavetank/bin";
 const NODE_COMMANDS: &str = "node_modules/.bin";
@@ -82,6 +84,8 @@ fn resolve_shim(path: &Path, directory: &Path) -> Option<PathBuf> {
     let name = root.file_name()?.to_str()?.trim_start_matches('.');
     let ask = || {
         let manager = find_in([root.join("bin")].into_iter().chain(user_directories()), name)?;
+        // A program's lookup can lead here, on the tracer's thread.
+        affinity::release_tracer();
         let mut which = Command::new(manager);
         which.arg("which").arg(path.file_name()?).current_dir(directory).stdin(Stdio::null());
         let answer = String::from_utf8(which.output().ok()?.stdout).ok()?;

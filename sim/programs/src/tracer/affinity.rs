@@ -5,6 +5,11 @@
 //!
 //! The tracer releases itself for one stop now and then. The scheduler moves it to an idle CPU if
 //! there is one, so parallel runs do not stay on the same CPU. Programs cannot see any of this.
+//!
+//! While it is pinned, the tracer also traps `rdtsc`, as its tracees do. Otherwise the real kernel
+//! rewrites CR4 at each context switch, which a hypervisor intercepts: a quarter of the cost of a
+//! stop. A process that inherits the trap dies in its dynamic loader, so the tracer has to call
+//! [`release_tracer`] before it starts one that it does not trace.
 
 use std::cell::{Cell, RefCell};
 
@@ -29,6 +34,7 @@ impl Pinned {
     fn to_current_cpu() -> Option<Pinned> {
         let (cpu, allowed) = sys::current_cpu_and_affinity()?;
         sys::set_affinity(THIS_THREAD, &CpuSet::only(cpu));
+        sys::trap_rdtsc();
         Some(Pinned { cpu, allowed, stops_left: STOPS_PER_RELEASE })
     }
 }
@@ -70,9 +76,10 @@ pub fn count_tick() {
     });
 }
 
-/// Lets the calling thread run on all of its CPUs, until it next resumes a tracee.
+/// Lets the calling thread run on all of its CPUs and execute `rdtsc`, until it next resumes a tracee.
 pub fn release_tracer() {
     if let Some(pinned) = TRACER.take() {
         sys::set_affinity(THIS_THREAD, &pinned.allowed);
+        sys::allow_rdtsc();
     }
 }

@@ -8,6 +8,7 @@
 
 use std::ffi::{c_int, c_uint, c_void};
 use std::io;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytemuck::Zeroable;
@@ -318,4 +319,67 @@ pub fn current_cpu_and_affinity() -> Option<(usize, CpuSet)> {
 pub fn set_affinity(thread: HostPid, cpus: &CpuSet) {
     // SAFETY: `cpus` outlives the call.
     unsafe { libc::syscall(libc::SYS_sched_setaffinity, thread, size_of::<CpuSet>(), &cpus.0) };
+}
+
+/// The action for SIGSEGV that [`on_segmentation_fault`] has replaced.
+static PREVIOUS_FAULT_ACTION: OnceLock<libc::sigaction> = OnceLock::new();
+
+/// Makes `rdtsc` trap in the calling thread, until [`allow_rdtsc`] or until the thread executes one.
+/// A failure only costs speed, and is ignored.
+pub fn trap_rdtsc() {
+    PREVIOUS_FAULT_ACTION.get_or_init(|| {
+        // SAFETY: the type consists of integers, both values outlive the call, and the handler has
+        // the signature that `SA_SIGINFO` requires.
+        unsafe {
+            let [mut action, mut previous] = std::mem::zeroed::<[libc::sigaction; 2]>();
+            action.sa_sigaction = on_segmentation_fault as *const () as usize;
+            action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
+            libc::sigaction(libc::SIGSEGV, &action, &mut previous);
+            previous
+        }
+    });
+    // SAFETY: the arguments are integers.
+    unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV) };
+}
+
+pub fn allow_rdtsc() {
+    // SAFETY: the arguments are integers.
+    unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_ENABLE) };
+}
+
+/// Lets a thread repeat the instruction with `rdtsc` allowed. Any other fault then comes again, and
+/// goes to the previous handler, which is usually the one with which Rust reports a stack overflow.
+extern "C" fn on_segmentation_fault(
+    signal: c_int,
+    info: *mut libc::siginfo_t,
+    context: *mut c_void,
+) {
+    type Handler = extern "C" fn(c_int, *mut libc::siginfo_t, *mut c_void);
+    let mut mode = libc::PR_TSC_ENABLE;
+    // SAFETY: `mode` outlives the call.
+    unsafe { libc::prctl(libc::PR_GET_TSC, &mut mode) };
+    if mode == libc::PR_TSC_SIGSEGV {
+        return allow_rdtsc();
+    }
+    let Some(previous) = PREVIOUS_FAULT_ACTION.get() else { return };
+    // SAFETY: `previous` came from the kernel, and with `SA_SIGINFO` its handler has this signature.
+    unsafe {
+        if previous.sa_flags & libc::SA_SIGINFO != 0 && previous.sa_sigaction > libc::SIG_IGN {
+            std::mem::transmute::<usize, Handler>(previous.sa_sigaction)(signal, info, context);
+        } else {
+            libc::sigaction(signal, previous, std::ptr::null_mut());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_traps_rdtsc_can_still_execute_it() {
+        trap_rdtsc();
+        // SAFETY: the instruction has no preconditions.
+        assert_ne!(unsafe { std::arch::x86_64::_rdtsc() }, 0);
+    }
 }
