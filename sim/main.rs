@@ -26,6 +26,7 @@ fn main() {
     let invoked_as =
         invoked_as.map_or("wavetank", |invoked_as| host::text::shell_quote(&invoked_as).leak());
     let program = if in_repository { "" } else { invoked_as };
+    cli::declare_only_builtin_code();
     std::process::exit(cli::main(Registry { program, ..builtin_registry() }));
 }
 

@@ -60,6 +60,9 @@ use kernel::outcome::exit;
 use kernel::registry::Registry;
 use kernel::session::Session;
 
+#[doc(hidden)]
+pub use programs::internal::declare_only_builtin_code;
+
 /// Runs the command line with the components in `registry`, and returns the exit code.
 pub fn main(registry: Registry) -> i32 {
     let session = Session::new(kernel::run::leak(registry))

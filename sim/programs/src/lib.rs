@@ -109,6 +109,7 @@ pub mod internal {
     pub use crate::launch::{ClientSettings, ImageSettings, is_omitted};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
+    pub use crate::tracer::affinity::declare_only_builtin_code;
     pub use crate::tracer::preflight::check_machine;
     pub use crate::tracer::real_memory::limit_memory_of_programs;
 }

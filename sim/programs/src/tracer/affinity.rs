@@ -6,12 +6,13 @@
 //! The tracer releases itself for one stop now and then. The scheduler moves it to an idle CPU if
 //! there is one, so parallel runs do not stay on the same CPU. Programs cannot see any of this.
 //!
-//! While it is pinned, the tracer also traps `rdtsc`, as its tracees do. Otherwise the real kernel
+//! While it is pinned, the tracer may also trap `rdtsc`, as its tracees do. Otherwise the real kernel
 //! rewrites CR4 at each context switch, which a hypervisor intercepts: a quarter of the cost of a
 //! stop. A process that inherits the trap dies in its dynamic loader, so the tracer has to call
 //! [`release_tracer`] before it starts one that it does not trace.
 
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::sys::{self, CpuSet, HostPid};
 
@@ -34,7 +35,9 @@ impl Pinned {
     fn to_current_cpu() -> Option<Pinned> {
         let (cpu, allowed) = sys::current_cpu_and_affinity()?;
         sys::set_affinity(THIS_THREAD, &CpuSet::only(cpu));
-        sys::trap_rdtsc();
+        if MAY_TRAP_RDTSC.load(Ordering::Relaxed) {
+            sys::trap_rdtsc();
+        }
         Some(Pinned { cpu, allowed, stops_left: STOPS_PER_RELEASE })
     }
 }
@@ -74,6 +77,14 @@ pub fn count_tick() {
             pinned.stops_left = pinned.stops_left.saturating_sub(STOPS_PER_TICK);
         }
     });
+}
+
+static MAY_TRAP_RDTSC: AtomicBool = AtomicBool::new(false);
+
+/// Declares that only Wavetank's own code runs on a tracer's thread. A user's check or workload might
+/// start a process there, or have its own handler for SIGSEGV.
+pub fn declare_only_builtin_code() {
+    MAY_TRAP_RDTSC.store(true, Ordering::Relaxed);
 }
 
 /// Lets the calling thread run on all of its CPUs and execute `rdtsc`, until it next resumes a tracee.
