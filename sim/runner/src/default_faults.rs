@@ -123,8 +123,8 @@ pub fn partial_partitions(host_count: u64, load_end: Duration) -> Vec<Table> {
 /// A server may refuse writes or exit while its disk is full, and may need a restart afterwards.
 #[cfg(feature = "full")]
 pub(crate) fn full_disk(load_end: Duration) -> Table {
-    fault_during_load("disk_full", load_end, "20ms..500ms", "25%")
-        .set("leaves", "0B|0B..64KiB")
+    fault_during_load("disk_full", load_end, "100ms..1500ms", "30%")
+        .set("leaves", "0B|0B|0B..64KiB")
         .set_all([("may_exit", true), ("then_restart", true)])
 }
 
