@@ -24,7 +24,8 @@ host::settings! {
         /// Whether a node may exit because a write fails. Its supervisor then restarts it.
         may_exit: bool = "off";
         /// Whether the node is killed and restarted when the space returns, if it has noticed the
-        /// full disk. An operator does that for a server that stops serving but does not exit.
+        /// full disk. An operator does that for a server that stops serving but does not exit. With
+        /// `may_exit`, what the node prints about the error is then exempt from `never_printed`.
         then_restart: bool = "off";
     }
 }
@@ -43,6 +44,9 @@ pub fn make_fault(p: DiskFullParams) -> impl Fault {
             c.fill_disk(h, p.leaves);
             if p.may_exit {
                 c.excuse_exit_on_full_disk(h);
+            }
+            if p.then_restart {
+                c.announce_restart_after_full_disk(h);
             }
         },
         move |c, h| {

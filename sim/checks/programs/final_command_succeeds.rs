@@ -4,7 +4,10 @@
 //! The command comes last, after the new clients that test recovery, whose writes can repair what it
 //! looks for. So if it succeeds, it must also succeed in a replay without them.
 
+use std::collections::BTreeSet;
+
 use events::HistoryEvent;
+use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::event::KernelEvent;
@@ -32,6 +35,9 @@ struct FinalCommandSucceeds {
     succeeded_at: Option<Time>,
     /// Whether there were new clients, and no replay has run without them.
     may_be_repaired: bool,
+    /// The hosts of the clients that have got a write acknowledged, or whose command has succeeded.
+    writers: BTreeSet<usize>,
+    is_reading_back: bool,
 }
 
 type Failure = (Finding, ViolationKind);
@@ -43,6 +49,16 @@ impl Check for FinalCommandSucceeds {
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.availability.observe(observed);
         self.may_be_repaired |= starts_phase(observed, "new_clients");
+        self.is_reading_back |= starts_phase(observed, "read_back_begins");
+        let has_written = match observed.get() {
+            Some(
+                HistoryEvent::Completed { request, kind: JepsenEventType::Ok, .. }
+                | HistoryEvent::Reported { request, kind: JepsenEventType::Ok, .. },
+            ) => !request.is_read(),
+            Some(HistoryEvent::RunExited { code }) => *code == 0,
+            _ => false,
+        };
+        self.writers.extend((has_written && !self.is_reading_back).then_some(observed.host));
         let Some(ServiceEvent::FinalCommandEnded { failure, output }) = observed.get() else {
             return Ok(());
         };
@@ -80,12 +96,17 @@ impl Check for FinalCommandSucceeds {
     }
 
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
-        Some(Box::new(self.failure.clone()))
+        Some(Box::new((self.failure.clone(), self.writers.clone())))
     }
 
     fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
         self.may_be_repaired = false;
-        let Ok(failure) = result.downcast::<Option<Failure>>() else { return };
+        let Ok(result) = result.downcast::<(Option<Failure>, BTreeSet<usize>)>() else { return };
+        let (failure, writers) = *result;
+        // The faults may have left a client without any write, and the command may expect its data.
+        if writers.is_empty() || !self.writers.is_subset(&writers) {
+            return;
+        }
         self.failure = failure.map(|(mut finding, mut kind)| {
             finding.text.push_str(MASKED_REMARK);
             // The times of a control run mean nothing in this run's timeline.

@@ -32,7 +32,7 @@ struct NeverPrinted {
 impl NeverPrinted {
     fn check_line(&mut self, view: &CheckView<'_>, host: usize, line: &str) -> Result<(), Finding> {
         self.line_count += 1;
-        if !self.pattern.matches(line) {
+        if !self.pattern.matches(line) || view.may_give_up_on_full_disk(host) {
             return Ok(());
         }
         self.kind = Some(ViolationKind::new("printed").with_message(line));

@@ -113,6 +113,14 @@ impl CheckView<'_> {
         self.world.env.hosts[host].has_recent_injected_error(self.now())
     }
 
+    /// Whether the host has just met a full disk, after which it will be restarted. It may stop in any
+    /// way then.
+    #[doc(hidden)]
+    pub fn may_give_up_on_full_disk(&self, host: usize) -> bool {
+        self.world.storage.disk(host).is_full_until_restart()
+            && self.has_recent_injected_error(host)
+    }
+
     /// Whether the host's process is paused.
     pub fn is_paused(&self, host: usize) -> bool {
         self.world.env.hosts[host].is_paused()

@@ -95,6 +95,7 @@ fn a_replica_that_stays_behind_warns_and_one_that_new_writes_miss_fails() {
 fn replicas_get_time_to_catch_up_and_unused_hosts_need_not_be_replicas() {
     let dir = project("late", &STORE);
     assert_quiet_pass(&dir.sweep_store("retries_late", COMPARED, PARTITION, ""));
+    assert_quiet_pass(&dir.sweep_store("serves_only_as_primary", COMPARED, "", ""));
     assert_quiet_pass(&dir.sweep_store("never_copies", "compare = true", "", ""));
     dir.sweep_store("never_copies", COMPARED, "", "")
         .assert_exit_and_phrases(2, &["do not converge"]);
@@ -109,6 +110,10 @@ fn new_clients_do_not_repair_what_the_final_command_looks_for() {
     dir.sweep_store("retries_on_write", "", PARTITION, options)
         .assert_exit_and_phrases(1, &phrases);
     assert_quiet_pass(&dir.sweep_store("retries", "", PARTITION, options));
+    // Only the new clients write, so the command cannot find data without them.
+    dir.write_file("compare", "#!/bin/sh\nexec ${0%/*}/server audit\n");
+    dir.sweep_store("retries", "", "[[fault]]\nkind = 'crash'\non = 'n1'", options)
+        .assert_exit_and_phrases(0, &["PASS"]);
 }
 
 #[test]
@@ -150,8 +155,9 @@ fn a_server_may_stop_on_a_full_disk_but_not_ignore_it() {
     let dir = project("full_disk", &STORE);
     dir.storm_store("ignores_full_disk", "--seeds 0..20")
         .assert_exit_and_phrases(1, &["disk_full"]);
-    for mode in ["refuses_when_full", "exits_when_full"] {
-        dir.storm_store(mode, "--seeds 0..20").assert_exit_and_phrases(0, &["disk_full"]);
+    for mode in ["refuses_when_full", "exits_when_full", "panics_when_full"] {
+        dir.storm_store(mode, "--seeds 0..20 --never-printed panicked")
+            .assert_exit_and_phrases(0, &["disk_full"]);
     }
 }
 

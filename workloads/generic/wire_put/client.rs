@@ -52,9 +52,12 @@ impl SendOutcome {
         }
     }
 
-    /// Whether the host refers the client to another.
+    /// Whether the host refers the client to another, or says that it is not the leader.
     pub fn is_redirect(&self) -> bool {
+        let SendOutcome::Response(ServiceResponse::Rejected(why)) = self else { return false };
+        let letters = why.to_lowercase().replace(" the ", "").replace([' ', '_', '-'], "");
         self.is_rejected_with(&["30", "421", "MOVED", "ASK"])
+            || ["notleader", "notmaster", "notprimary"].iter().any(|it| letters.contains(it))
     }
 
     /// Whether a working host may have rejected a write because it is not the primary.

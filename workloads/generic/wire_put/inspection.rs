@@ -159,10 +159,16 @@ impl Inspection<'_> {
                 replica.failure.as_ref().is_some_and(|it| idle < self.patience(replica, it))
             });
             if pending.is_empty() {
-                return;
+                break;
             }
             pause = next_pause(pause.min(idle));
             self.client.host.clock().sleep(pause).await;
+        }
+        // A slow read is service too.
+        if matches!(self.replicas[0].failure, Some(SendOutcome::NoResponse)) {
+            let connection = &mut self.replicas[0].connection;
+            connection.timeout = connection.timeout.max(self.client.settle_timeout());
+            self.read(0).await;
         }
     }
 
@@ -297,6 +303,7 @@ impl Divergence {
         let why =
             format!("{text}. New writes did not reach {stuck} within {}", show_duration(wait));
         if params.spread {
+            let why = format!("{why}. If the hosts are not replicas, pass `--set compare=false`");
             client.host.emit(ServiceEvent::ReplicaStuck { why });
         } else {
             let advice = "That fails a run in which the clients use that host (--spread-clients)";

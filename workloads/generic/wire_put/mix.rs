@@ -136,6 +136,9 @@ impl Mix {
         let active = if ends_after > 0 { active.min(expected) } else { active };
         let gap_start = active.mul_f64(pick(rng, &[0.2, 0.4, 0.6]));
         let gap_length = active.mul_f64(pick(rng, &[0.0, 0.0, 0.0, 0.0, 0.1, 0.25]));
+        // A gap is the time to compare replicas.
+        let has_gap_to_use = is_cluster && has_spare_connection && !gap_length.is_zero();
+        let reader_slowdown = reader_slowdown.or(has_gap_to_use.then_some(8));
         let value_size = pick(rng, &[0, 100, 1_000, 5_000, 20_000, u64::MAX]);
         Mix {
             keys: pick(rng, &keys).min(params.keys),

@@ -140,10 +140,9 @@ impl<'a> Probe<'a> {
         if self.next_use == KeyUse::ReadFresh && self.params.reads.0 > 0 {
             match connection.get(attempt, key).await {
                 SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == value => {}
+                outcome if outcome.is_redirect() => {}
                 // The final fault must follow the write closely, so a read that lags is not repeated.
-                outcome
-                    if is_before_final_fault && (outcome.is_success() || outcome.is_redirect()) => {
-                }
+                outcome if is_before_final_fault && outcome.is_success() => {}
                 outcome if outcome.is_success() => {
                     return Err(format!("a read of {key:?} does not return the new value"));
                 }

@@ -24,8 +24,6 @@ impl Engine {
     }
 
     pub(super) fn start_cut_off_phase(&mut self, now: Time) {
-        // An old client may be waiting for a host of the minority, and rightly so.
-        self.stop_clients();
         let entry = self.run_handle.world().env.faults.add_scripted();
         self.enter_phase(RunPhase::CutOff { entry }, CUT_OFF_PHASE);
         self.for_each_cut_link(entry, |control, from, to| control.cut(from, to));

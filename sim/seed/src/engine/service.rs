@@ -51,9 +51,6 @@ impl Engine {
     /// Gives blocked clients `settle` to time out or to get their response. The other clients
     /// continue meanwhile, so that the final fault still finds recent writes.
     pub(super) fn poll_blocked_clients(&mut self, now: Time, load_ended_at: Time) {
-        if !self.config.cut_off_nodes.is_empty() {
-            return self.start_cut_off_phase(now);
-        }
         if self.run_handle.world().run_status.unfinished_clients() > 0 {
             let blocked = self.blocked_clients(now, load_ended_at);
             if !blocked.is_empty() && now < load_ended_at + self.config.settle_phase_ns {
@@ -65,6 +62,9 @@ impl Engine {
                 self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
             }
             self.stop_clients();
+        }
+        if !self.config.cut_off_nodes.is_empty() {
+            return self.start_cut_off_phase(now);
         }
         // The next step comes after the stopped clients have been dropped.
         self.phase = RunPhase::AwaitHosts { started_at: now };

@@ -53,6 +53,12 @@ impl FaultControl<'_> {
         self.world.storage.disk_mut(host).excuse_exit_on_full_disk(self.plan_entry_index);
     }
 
+    /// Tells the checks that this fault's `fill_disk` ends with a restart of the node.
+    #[doc(hidden)]
+    pub fn announce_restart_after_full_disk(&mut self, host: usize) {
+        self.world.storage.disk_mut(host).announce_restart(self.plan_entry_index);
+    }
+
     /// Undoes this fault's `fill_disk`.
     pub fn unfill_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).lift_space_limit(self.plan_entry_index);

@@ -36,6 +36,7 @@ static const char *store(const char *key, const char *value, unsigned writer) {
     if (is_read_only || count == RECORDS_MAX) return "-MISCONF the log has failed\r\n";
     if (pwrite(log_fd, &record, sizeof record, log_size) == sizeof record) log_size += sizeof record;
     else if (is("exits_when_full")) exit(0);
+    else if (is("panics_when_full")) fputs("panicked: no space\n", stderr), exit(101);
     else if (!is("ignores_full_disk")) is_read_only = 1;
     if (is_read_only) return "-ERR the write failed\r\n";
     if (fdatasync(log_fd)) exit(1);
@@ -63,7 +64,9 @@ static int are_all_copied(int wanted) {
 static void respond(int fd, char words[][TEXT_MAX], unsigned client) {
     char buffer[2 * TEXT_MAX];
     const char *reply = "-ERR unknown command\r\n", *value = find(words[1], client);
-    if (!strcmp(words[0], "GET")) {
+    if (is("serves_only_as_primary") && !is_primary && words[0][0] != 'C') {
+        reply = "-ERR not the leader\r\n";
+    } else if (!strcmp(words[0], "GET")) {
         snprintf(buffer, sizeof buffer, "$%zu\r\n%s\r\n", value ? strlen(value) : 0, value ? value : "");
         reply = value ? buffer : "$-1\r\n";
         if (is("stops_reading") && count > recovered_count + 20) reply = "-ERR the reader has stopped\r\n";
@@ -155,6 +158,7 @@ int main(int argc, char **argv) {
     mode = argv[1], replicas = argv + 2;
     signal(SIGPIPE, SIG_IGN);
     if (is("compare")) return remote_count(dial("n1")) != remote_count(dial("n2")) && puts("the hosts differ");
+    if (is("audit")) return remote_count(dial("n1")) < 1;
     if (is("starts_slowly") && access("log", F_OK)) sleep(12);
     gethostname(host, sizeof host - 1);
     is_primary = !strcmp(host, "n1");

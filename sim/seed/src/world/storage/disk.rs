@@ -63,6 +63,8 @@ pub(crate) struct HostDisk {
     capacity_limits: ActiveFaultValues<u64>,
     /// The limits whose failed writes count as injected errors, after which a node may exit.
     limits_that_excuse_exits: ActiveFaultValues<()>,
+    /// The limits that end with a restart of the node.
+    limits_with_restart: ActiveFaultValues<()>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
     pre_fault_copies: Vec<(usize, DiskImage)>,
@@ -113,6 +115,7 @@ impl HostDisk {
             io_faults: IoFaults::new(host),
             capacity_limits: ActiveFaultValues::default(),
             limits_that_excuse_exits: ActiveFaultValues::default(),
+            limits_with_restart: ActiveFaultValues::default(),
             pre_fault_copies: Vec::new(),
             active_wipes: ActiveFaultValues::default(),
             losses: DiskLosses::default(),

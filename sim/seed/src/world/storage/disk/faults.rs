@@ -36,7 +36,16 @@ impl HostDisk {
         self.limits_that_excuse_exits.put(plan_entry, ());
     }
 
+    pub fn announce_restart(&mut self, plan_entry: usize) {
+        self.limits_with_restart.put(plan_entry, ());
+    }
+
+    pub fn is_full_until_restart(&self) -> bool {
+        self.limits_with_restart.latest_plan_entry().is_some()
+    }
+
     pub fn lift_space_limit(&mut self, plan_entry: usize) {
+        self.limits_with_restart.take(plan_entry);
         self.limits_that_excuse_exits.take(plan_entry);
         self.capacity_limits.take(plan_entry);
         self.apply_capacity_limits();
