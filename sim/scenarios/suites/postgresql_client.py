@@ -17,8 +17,13 @@ INTERNAL_ERROR = "XX000"
 # The messages with that SQLSTATE that only pass on an injected error.
 AFTER_DISK_ERROR = ("checkpoint request failed", "could not write init file")
 MAINTENANCE = choose_maintenance(["CHECKPOINT", "VACUUM lists", "CREATE INDEX CONCURRENTLY extra ON lists (k)"])
-MAINTENANCE_CHANCE = random.choice([0.005, 0.02, 0.05])
+MAINTENANCE_CHANCE = random.choice([0.02, 0.1, 0.3])
 SAVEPOINT_CHANCE = random.choice([0, 0.01])
+# The size of the rows, with negative keys, that the table has before the load.
+COLD_BYTES = 1 << 20
+# Pauses make transactions overlap, which tests isolation. But an open snapshot keeps PostgreSQL from removing dead rows
+# during maintenance, so the other mixes have none. Those think longer, because transactions take most of the CPU time.
+THREAD_COUNT, THINK_SECONDS, PAUSE_CHANCE = random.choice([(6, 0.005, 0.2), (6, 0.025, 0), (3, 0.01, 0)])
 
 maintenance_lock = threading.Lock()
 
@@ -93,7 +98,7 @@ def step(session: Session) -> None:
         finally:
             maintenance_lock.release()
     else:
-        lists.random_transaction(session, SAVEPOINT_CHANCE, pause_chance=0.2)
+        lists.random_transaction(session, SAVEPOINT_CHANCE, PAUSE_CHANCE)
 
 
 def set_up(session: Session, fillfactor: str, padding: str) -> None:
@@ -103,6 +108,12 @@ def set_up(session: Session, fillfactor: str, padding: str) -> None:
         session.execute(f"DROP DATABASE IF EXISTS {template}")
     columns = f"k int PRIMARY KEY, v text, padding text DEFAULT repeat('x', {padding})"
     session.execute(f"CREATE EXTENSION amcheck; CREATE TABLE lists ({columns}) WITH (fillfactor = {fillfactor})")
+    # A scan of a table that fits the cache takes no virtual time, so no transaction could run during it.
+    while int(session.execute("SELECT pg_relation_size('lists')")[0][0]) < COLD_BYTES:
+        keys = "(SELECT coalesce(min(k), 0) FROM lists) - generate_series(1, 50)"
+        session.execute(f"INSERT INTO lists SELECT {keys}, '', repeat('x', 1500)")
+    # Otherwise the catalogs, which the load hardly changes, would get most of the failed fsyncs.
+    session.execute("CHECKPOINT")
 
 
 if sys.argv[2:3] == ["setup"]:
@@ -111,4 +122,4 @@ elif IS_FINAL:
     lists.read_all(Session(HOSTS[0]))
     check_index(Session(HOSTS[0]), "lists_pkey")
 else:
-    run_threads(6, Session, step, pause=0.005)
+    run_threads(THREAD_COUNT, Session, step, THINK_SECONDS)
