@@ -18,6 +18,8 @@ HOSTS = sys.argv[1].split(",")
 IS_FINAL = os.environ.get("WAVETANK_PHASE") == "after"
 # A client is restarted to test recovery. In the read-back, this is the number of earlier runs.
 RUN = int(os.environ.get("WAVETANK_RUN", "0"))
+# The hosts that stay partitioned from the other servers, while a restarted client must be served by the rest.
+CUT_OFF = [host for host in os.environ.get("WAVETANK_CUT_OFF", "").split(",") if host]
 
 # The seconds that a client waits for a server in the read-back, in tests of recovery, and for maintenance.
 LONG_TIMEOUT = 5.0
@@ -32,6 +34,9 @@ class ThreadSettings(threading.local):
 
 
 this_thread = ThreadSettings()
+# While this is cleared, the threads of `run_threads` start no step.
+load_is_on = threading.Event()
+load_is_on.set()
 
 
 class Rejected(Exception):
@@ -81,6 +86,26 @@ def record(f: str, key: Any, value: Any, request: Callable[[], Any]) -> Any:
         raise
     log("ok", result)
     return result
+
+
+def record_many(f: str, values: dict[str, Any], request: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    """Like `record`, for concurrent operations on several keys. `request` returns the result for each key."""
+
+    def log(kind: str, values: dict[str, Any]) -> None:
+        thread = threading.current_thread().name
+        events = [{"type": kind, "process": f"{thread}/{k}", "f": f, "key": k, "value": v} for k, v in values.items()]
+        # A larger write to a pipe could be interleaved with the lines of other threads.
+        for start in range(0, len(events), 20):
+            os.write(1, "".join(json.dumps(event) + "\n" for event in events[start : start + 20]).encode())
+
+    log("invoke", values)
+    try:
+        results = request()
+    except Exception:
+        log("fail" if f == "read" else "info", values)
+        raise
+    log("ok", results)
+    return results
 
 
 def report(assert_type: str, condition: bool, message: str, details: Any = None) -> None:
@@ -147,13 +172,15 @@ def run_threads(count: int, open_session: Callable[[str], Any], step: Callable[[
     A host that has lost power sends no reset, so half of the threads give up quickly and keep the load going.
     The others still see the late responses of a server that was paused.
     """
+    hosts = [host for host in HOSTS if host not in CUT_OFF] or HOSTS
 
     def work(number: int) -> None:
-        host = HOSTS[number % len(HOSTS)]
+        host = hosts[number % len(hosts)]
         if RUN == 0:
             this_thread.timeout = random.choice([1.0, 2.0] if number % 2 else [0.25, 0.6])
         session = None
         while True:
+            load_is_on.wait()
             try:
                 session = session or open_session(host)
                 step(session)

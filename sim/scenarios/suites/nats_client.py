@@ -8,6 +8,7 @@ import time
 from typing import Any
 
 import harness
+import inspection
 from harness import HOSTS, IS_FINAL, connect, receive, receive_line, record, unique_values
 
 MAINTENANCE = harness.choose_maintenance(["step_down", "change_replicas"])
@@ -61,13 +62,32 @@ class Session:
         return [int(base64.b64decode(reply["message"]["data"])) for reply in replies if "message" in reply]
 
 
-def replica_state(host: str) -> object:
-    """The size of the host's own copy of the stream, from its monitoring port."""
+def read_replica(host: str) -> tuple[int, dict[str, int]]:
+    """The last sequence number and the size of the host's own copy of the stream, from its monitoring port."""
     connection = connect(host, 8222)
-    connection.sendall(b"GET /jsz HTTP/1.0\r\n\r\n")
+    connection.sendall(b"GET /jsz?accounts=true&streams=true HTTP/1.0\r\n\r\n")
     response = b"".join(iter(lambda: connection.recv(65536), b""))
-    totals = json.loads(response.partition(b"\r\n\r\n")[2])
-    return {"messages": totals["messages"], "bytes": totals["bytes"]}
+    try:
+        accounts = json.loads(response.partition(b"\r\n\r\n")[2]).get("account_details", [])
+    except ValueError:
+        raise OSError("the monitoring port sent an incomplete response") from None
+    states = [stream["state"] for account in accounts for stream in account.get("stream_detail", [])]
+    state = states[0] if states else {}
+    return state.get("last_seq", 0), {name: state.get(name, 0) for name in ["messages", "bytes"]}
+
+
+def read_replica_of_peer(host: str) -> object:
+    """Asks the stream's leader through the host. If `change_replicas` was interrupted, the host may have no replica."""
+    group = Session(host).request("$JS.API.STREAM.INFO.values").get("cluster", {})
+    peers = [group.get("leader", host), *(replica["name"] for replica in group.get("replicas", []))]
+    return read_replica(host) if host in peers else None
+
+
+def inspect_after_heal() -> None:
+    inspection.await_agreement(read_replica_of_peer)
+    # Only the leader serves messages, whichever host is asked.
+    hosts = [random.choice(HOSTS)]
+    inspection.await_acknowledged(lambda: inspection.on_every_host(lambda host: Session(host).read_all(), hosts))
 
 
 def step(session: Session) -> None:
@@ -76,6 +96,7 @@ def step(session: Session) -> None:
     else:
         value = next(unique_values)
         record("add", None, value, lambda: session.publish(value))
+        inspection.acknowledge(value)
 
 
 if sys.argv[2:] == ["setup"]:
@@ -84,6 +105,7 @@ elif IS_FINAL:
     record("read", None, None, Session(random.choice(HOSTS)).read_all)
     # A fault may have interrupted `change_replicas`.
     Session(random.choice(HOSTS)).request("$JS.API.STREAM.UPDATE.values", json.dumps(STREAM))
-    harness.compare_replicas(replica_state)
+    harness.compare_replicas(read_replica)
 else:
+    inspection.schedule(inspect_after_heal, lambda: inspection.compare_at_same_position(read_replica))
     harness.run_threads(3, Session, step, pause=0.1)

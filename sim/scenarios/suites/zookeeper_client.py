@@ -5,11 +5,12 @@ import random
 import struct
 
 import harness
+import inspection
 from harness import HOSTS, IS_FINAL, connect, maintain, receive, record, run_threads, unique_values
 
 MAINTENANCE = harness.choose_maintenance(["reconfig", "change_role"])
 DATA_BYTES_MAX = random.choice([0, 0, 1000, 20000])
-CREATE, GET_CHILDREN, SYNC, RECONFIG = 1, 8, 9, 16
+CREATE, SYNC, GET_CHILDREN_AND_STAT, RECONFIG = 1, 9, 12, 16
 ALL_PERMISSIONS = 31
 SESSION_TIMEOUT_MS = 4000
 
@@ -52,14 +53,19 @@ class Session:
 
     def read_all(self) -> list[int]:
         self.call(SYNC, string("/"))
-        reply = self.call(GET_CHILDREN, string("/") + b"\0")
+        return sorted(self.replica()[1])
+
+    def replica(self) -> tuple[int, set[int]]:
+        """The zxid that last changed the root's children, and those children, as this server has them."""
+        reply = self.call(GET_CHILDREN_AND_STAT, string("/") + b"\0")
         names = []
         offset = 4
-        while offset < len(reply):
+        for _ in range(struct.unpack_from(">i", reply)[0]):
             (length,) = struct.unpack_from(">i", reply, offset)
             names.append(reply[offset + 4 : offset + 4 + length])
             offset += 4 + length
-        return [int(name) for name in names if name.isdigit()]
+        (pzxid,) = struct.unpack(">q", reply[-8:])
+        return pzxid, {int(name) for name in names if name.isdigit()}
 
 
 def step(session: Session) -> None:
@@ -69,6 +75,17 @@ def step(session: Session) -> None:
     else:
         value = next(unique_values)
         record("add", None, value, lambda: session.create(value))
+        inspection.acknowledge(value)
+
+
+def inspect_after_heal() -> None:
+    # A deposed leader may still answer a sync, so a read need not be fresh at the first try.
+    inspection.await_acknowledged(lambda: inspection.on_every_host(lambda host: Session(host).read_all()))
+    inspection.await_agreement(lambda host: set(Session(host).read_all()))
+
+
+def inspect_in_gap() -> None:
+    inspection.compare_at_same_position(lambda host: Session(host).replica())
 
 
 if IS_FINAL:
@@ -76,4 +93,5 @@ if IS_FINAL:
         record("read", None, None, Session(host).read_all)
     harness.compare_replicas(lambda host: set(Session(host).read_all()))
 else:
+    inspection.schedule(inspect_after_heal, inspect_in_gap)
     run_threads(3, Session, step, pause=0.05)
