@@ -8,6 +8,7 @@ from harness import connect, receive
 DATA, HEADERS, RST_STREAM, SETTINGS, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 7, 8
 END_STREAM = ACK = 1
 END_HEADERS = 4
+INITIAL_WINDOW_BYTES = 65535
 
 # The value of each field, by number. A nested message is bytes.
 Message = dict[int, int | bytes]
@@ -82,6 +83,8 @@ class Channel:
             kind, flags, stream, payload = self.receive_frame()
             if kind == DATA:
                 bodies[stream] += payload
+                if payload and len(bodies[stream]) > INITIAL_WINDOW_BYTES // 2:
+                    self.connection.sendall(frame(WINDOW_UPDATE, 0, stream, struct.pack(">I", len(payload))))
             elif kind == RST_STREAM or kind == HEADERS and flags & END_STREAM:
                 open_streams.discard(stream)
         if not all(bodies.values()):
