@@ -145,11 +145,11 @@ def maintain(names: Sequence[str], perform: Callable[[str], object]) -> None:
 
 
 def differences(states: dict[str, Any]) -> dict[str, Any]:
-    """Leaves out what all sets have in common, because a report shows only the start of its details."""
+    """Lists a few elements of each set that are not in all, because a report shows only the start of its details."""
     if not all(isinstance(state, set) for state in states.values()):
         return states
     common = set.intersection(*states.values())
-    return {host: {"not on all": sorted(state - common)} for host, state in states.items()}
+    return {host: {"size": len(state), "not on all": sorted(state - common)[:4]} for host, state in states.items()}
 
 
 def compare_replicas(read_state: Callable[[str], object]) -> None:
