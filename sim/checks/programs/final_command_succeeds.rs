@@ -4,7 +4,7 @@
 //! The command comes last, after the new clients that test recovery, whose writes can repair what it
 //! looks for. So if it succeeds, it must also succeed in a replay without them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use events::HistoryEvent;
 use judge::recorded::JepsenEventType;
@@ -35,8 +35,8 @@ struct FinalCommandSucceeds {
     succeeded_at: Option<Time>,
     /// Whether there were new clients, and no replay has run without them.
     may_be_repaired: bool,
-    /// The hosts of the clients that have got a write acknowledged, or whose command has succeeded.
-    writers: BTreeSet<usize>,
+    /// For each client that has tried to write, or to run its command, whether that has ever succeeded.
+    has_written: BTreeMap<usize, bool>,
     is_reading_back: bool,
 }
 
@@ -50,15 +50,18 @@ impl Check for FinalCommandSucceeds {
         self.availability.observe(observed);
         self.may_be_repaired |= starts_phase(observed, "new_clients");
         self.is_reading_back |= starts_phase(observed, "read_back_begins");
-        let has_written = match observed.get() {
+        let success = match observed.get() {
+            Some(HistoryEvent::Invoked { request, .. }) => (!request.is_read()).then_some(false),
             Some(
-                HistoryEvent::Completed { request, kind: JepsenEventType::Ok, .. }
-                | HistoryEvent::Reported { request, kind: JepsenEventType::Ok, .. },
-            ) => !request.is_read(),
-            Some(HistoryEvent::RunExited { code }) => *code == 0,
-            _ => false,
+                HistoryEvent::Completed { request, kind, .. }
+                | HistoryEvent::Reported { request, kind, .. },
+            ) => (!request.is_read()).then_some(*kind == JepsenEventType::Ok),
+            Some(HistoryEvent::RunExited { code }) => Some(*code == 0),
+            _ => None,
         };
-        self.writers.extend((has_written && !self.is_reading_back).then_some(observed.host));
+        if let Some(success) = success.filter(|_| !self.is_reading_back) {
+            *self.has_written.entry(observed.host).or_default() |= success;
+        }
         let Some(ServiceEvent::FinalCommandEnded { failure, output }) = observed.get() else {
             return Ok(());
         };
@@ -96,19 +99,18 @@ impl Check for FinalCommandSucceeds {
     }
 
     fn control_result(&self, _: &CheckView<'_>) -> Option<ControlResult> {
-        Some(Box::new((self.failure.clone(), self.writers.clone())))
+        // The faults may have left a client without any write, and the command may expect its data.
+        let has_data = !self.has_written.is_empty() && self.has_written.values().all(|it| *it);
+        Some(Box::new(self.failure.clone().filter(|_| has_data)))
     }
 
     fn apply_control_result(&mut self, _: ControlRun, result: ControlResult) {
         self.may_be_repaired = false;
-        let Ok(result) = result.downcast::<(Option<Failure>, BTreeSet<usize>)>() else { return };
-        let (failure, writers) = *result;
-        // The faults may have left a client without any write, and the command may expect its data.
-        if writers.is_empty() || !self.writers.is_subset(&writers) {
-            return;
-        }
+        let Ok(failure) = result.downcast::<Option<Failure>>() else { return };
         self.failure = failure.map(|(mut finding, mut kind)| {
-            finding.text.push_str(MASKED_REMARK);
+            // A summary shows only the start of the output.
+            let end = finding.text.find(":\n").unwrap_or(finding.text.len());
+            finding.text.insert_str(end, MASKED_REMARK);
             // The times of a control run mean nothing in this run's timeline.
             kind.timed_out_at_ns = kind.timed_out_at_ns.and(self.succeeded_at);
             (finding, kind)

@@ -110,6 +110,12 @@ impl ServiceRecovers {
         self.unserved.iter().find(|it| !self.is_excused(it))
     }
 
+    /// The failure to report, unless a stuck replica came first, which then explains it.
+    fn first_outage(&self) -> Option<&Unserved> {
+        let stuck_at = self.stuck_replica.as_ref().map_or(Time::MAX, |(_, at_ns)| *at_ns);
+        self.first_failure().filter(|failure| failure.at_ns < stuck_at)
+    }
+
     fn is_excused(&self, client: &Unserved) -> bool {
         let Some(excuse) = client.excuse else { return false };
         // If clients compete for work, others may be left without it in the control run.
@@ -255,7 +261,7 @@ impl Check for ServiceRecovers {
     }
 
     fn conclude(&mut self, view: &CheckView<'_>) -> Conclusion {
-        let Some(failure @ Unserved { host, why, .. }) = self.first_failure() else {
+        let Some(failure @ Unserved { host, why, .. }) = self.first_outage() else {
             let stuck = self.stuck_replica.clone();
             return stuck.map_or(Conclusion::Holds, |(finding, _)| Conclusion::Violated(finding));
         };
@@ -270,7 +276,7 @@ impl Check for ServiceRecovers {
     }
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
-        let Some(failure) = self.first_failure() else {
+        let Some(failure) = self.first_outage() else {
             let (_, at_ns) = self.stuck_replica.as_ref()?;
             return Some(ViolationKind::new("replica_stuck").timed_out_at(*at_ns));
         };

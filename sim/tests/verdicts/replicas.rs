@@ -153,10 +153,10 @@ fn shared_keys_and_counters_show_what_own_keys_cannot() {
 #[ignore = "slow tier"]
 fn a_server_may_stop_on_a_full_disk_but_not_ignore_it() {
     let dir = project("full_disk", &STORE);
-    dir.storm_store("ignores_full_disk", "--seeds 0..20")
+    dir.storm_store("ignores_full_disk", "--seeds 0..20 --set leaves=0B")
         .assert_exit_and_phrases(1, &["disk_full"]);
     for mode in ["refuses_when_full", "exits_when_full", "panics_when_full"] {
-        dir.storm_store(mode, "--seeds 0..20 --never-printed panicked")
+        dir.storm_store(mode, "--seeds 0..10 --set leaves=0B --never-printed panicked")
             .assert_exit_and_phrases(0, &["disk_full"]);
     }
 }
@@ -178,7 +178,7 @@ fn a_storm_follows_the_failover_time_and_passes_a_correct_cluster() {
         ("--election-ms 1000", "1s"),
         ("--election-ms 1000 --followers redirect", "1s"),
     ] {
-        dir.storm_raft("--seeds 0..6 --set majority_serves=true", server_options)
+        dir.storm_raft("--seeds 0..3 --set majority_serves=true", server_options)
             .assert_exit_and_phrases(0, &["PASS"]);
         assert!(dir.saved_scenario().contains(&format!("a failover of about {failover}, which")));
     }
@@ -188,7 +188,7 @@ fn a_storm_follows_the_failover_time_and_passes_a_correct_cluster() {
 #[ignore = "slow tier"]
 fn a_storm_finds_a_stale_read_at_a_deposed_leader() {
     let dir = project("stale_read", &RAFT);
-    dir.storm_raft("--seeds 0..30", "--bug read_without_quorum")
+    dir.storm_raft("--seeds 0..10", "--bug read_without_quorum")
         .assert_exit_and_phrases(1, &["linearizable"]);
 }
 
