@@ -23,7 +23,7 @@ host::settings! {
         leaves: Size = "0B";
         /// Whether a node may exit because a write fails. Its supervisor then restarts it.
         may_exit: bool = "off";
-        /// Whether the node is killed and restarted when the space returns, if it has noticed the
+        /// Whether the node is killed and restarted when the space returns, if it has used the
         /// full disk. An operator does that for a server that stops serving but does not exit. With
         /// `may_exit`, what the node prints about the error is then exempt from `never_printed`.
         then_restart: bool = "off";
@@ -51,9 +51,8 @@ pub fn make_fault(p: DiskFullParams) -> impl Fault {
         },
         move |c, h| {
             c.unfill_disk(h);
-            if p.then_restart && c.effect_count() > 0 {
-                c.crash(h);
-                c.boot(h);
+            if p.then_restart {
+                c.restart_if_affected(h);
             }
         },
     )

@@ -171,7 +171,8 @@ struct ClientState {
     interrupted_keys: BTreeSet<String>,
     /// The keys that it has tried to write before the final fault.
     touched_keys: BTreeSet<KeyId>,
-    has_acknowledged_write: bool,
+    /// The key of its last acknowledged write, and what a read of it then returns.
+    last_write: Option<(String, Option<String>)>,
     /// What its inspection has found, until new writes have been tried.
     divergence: Option<Divergence>,
 }
@@ -238,7 +239,10 @@ impl WorkloadRun for WirePutLoad {
                 std::mem::take(&mut state.interrupted_keys)
             });
             interrupted_keys.retain(|_| self.has_inspection());
-            Probe::new(params, &client, stage, interrupted_keys).run().await;
+            if let Some(value) = Probe::new(params, &client, stage, interrupted_keys).run().await {
+                let key = KeyId::of_probe(params.keys, stage).name(&client);
+                self.with_state(&client, |state| state.last_write = Some((key, Some(value))));
+            }
         })
     }
 }

@@ -110,10 +110,9 @@ impl ServiceRecovers {
         self.unserved.iter().find(|it| !self.is_excused(it))
     }
 
-    /// The failure to report, unless a stuck replica came first, which then explains it.
+    /// The failure to report. A stuck replica explains why its own clients are not served.
     fn first_outage(&self) -> Option<&Unserved> {
-        let stuck_at = self.stuck_replica.as_ref().map_or(Time::MAX, |(_, at_ns)| *at_ns);
-        self.first_failure().filter(|failure| failure.at_ns < stuck_at)
+        self.first_failure().filter(|it| self.stuck_replica.is_none() || it.cut_off_hosts.is_some())
     }
 
     fn is_excused(&self, client: &Unserved) -> bool {

@@ -126,6 +126,8 @@ pub(crate) struct EngineConfig {
     pub recorded_final_loss: Option<SurvivorsByHost>,
     /// Whether new clients must be served after the heal and after the read-back.
     pub probes_service: bool,
+    /// Whether a check requires every read to be fresh.
+    pub requires_fresh_reads: bool,
     /// The nodes that stay cut off while the first new clients run. Empty in most runs.
     pub cut_off_nodes: Vec<usize>,
     /// Whether the run watches jobs and workers at its end.

@@ -185,6 +185,7 @@ pub struct Client {
     pub(crate) must_be_served: bool,
     pub(crate) first_start: Option<FirstStart>,
     pub(crate) is_renewed: bool,
+    pub(crate) requires_fresh_reads: bool,
     pub(crate) cut_off_hosts: Vec<String>,
 }
 
@@ -224,6 +225,7 @@ impl Client {
             must_be_served: false,
             first_start: None,
             is_renewed: false,
+            requires_fresh_reads: false,
             cut_off_hosts: Vec::new(),
         }
     }
@@ -256,6 +258,12 @@ impl Client {
     #[doc(hidden)]
     pub fn is_load_renewed(&self) -> bool {
         self.is_renewed
+    }
+
+    /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.
+    #[doc(hidden)]
+    pub fn requires_fresh_reads(&self) -> bool {
+        self.requires_fresh_reads
     }
 
     /// The nodes that are cut off from the others in [`ProbeStage::WithMinorityCutOff`].

@@ -102,6 +102,12 @@ fn replicas_get_time_to_catch_up_and_unused_hosts_need_not_be_replicas() {
 }
 
 #[test]
+fn a_replica_that_lags_has_lost_nothing() {
+    let dir = project("lag", &STORE);
+    assert_quiet_pass(&dir.sweep_store("lags", COMPARED, "", "--set check.consistency=durable"));
+}
+
+#[test]
 fn new_clients_do_not_repair_what_the_final_command_looks_for() {
     let dir = project("final_command", &STORE);
     dir.write_file("compare", "#!/bin/sh\nexec ${0%/*}/server compare\n");

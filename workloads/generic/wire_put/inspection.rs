@@ -179,7 +179,7 @@ impl Inspection<'_> {
         let is_any_serving = self.replicas.iter().any(|it| !it.values.is_empty());
         let is_follower = failure.is_redirect() || failure.may_be_from_replica() && is_any_serving;
         // An error for one key is for the read-back to judge, and may only mean that it is missing.
-        let has_data = self.load.with_state(self.client, |state| state.has_acknowledged_write);
+        let has_data = self.load.with_state(self.client, |state| state.last_write.is_some());
         if is_follower || failure.has_response() && (!home.values.is_empty() || !has_data) {
             return false;
         }

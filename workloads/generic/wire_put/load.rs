@@ -178,7 +178,12 @@ impl<'a> ClientLoad<'a> {
         };
         self.count(&outcome);
         load.with_state(client, |state| {
-            state.has_acknowledged_write |= outcome.is_success();
+            if outcome.is_success() {
+                let is_counter = matches!(step.key, KeyId::Incremented(_));
+                let value =
+                    step.value_size.map(|size| if is_counter { "1".into() } else { label(size) });
+                state.last_write = Some((key.clone(), value));
+            }
             if !matches!(outcome, SendOutcome::NoResponse) {
                 state.interrupted_keys.remove(&key);
             }

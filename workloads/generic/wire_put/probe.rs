@@ -62,12 +62,18 @@ impl<'a> Probe<'a> {
         majority[attempt as usize % majority.len()]
     }
 
-    pub async fn run(mut self) {
+    /// Returns the value of the fresh key, if its write was acknowledged.
+    pub async fn run(mut self) -> Option<String> {
+        self.seek_service().await;
+        self.acknowledged_value
+    }
+
+    async fn seek_service(&mut self) {
         let clock = self.client.host.clock();
         let wait = self.params.recovery_timeout(self.client);
         let deadline = clock.now() + wait;
         let recorder = HistoryRecorder::start_probe(self.client, self.stage);
-        let Probe { params, client, .. } = self;
+        let Probe { params, client, .. } = *self;
         let connect = |host| WireClient::new(client, recorder.clone(), params, host);
         let mut connection = connect(self.host(0));
         let mut pause = RETRY_PAUSE;
@@ -122,10 +128,12 @@ impl<'a> Probe<'a> {
             self.acknowledged_value = Some(value.clone());
             return self.use_keys(connection, attempt, &key, &value).await;
         }
-        let is_replica = self.stage != ProbeStage::WithMinorityCutOff
-            && outcome.may_be_from_replica()
-            && self.is_replica(connection, recorder).await;
-        if is_replica { Ok(()) } else { Err(connection.describe(&outcome)) }
+        let refusal = connection.describe(&outcome);
+        if self.stage == ProbeStage::WithMinorityCutOff || !outcome.may_be_from_replica() {
+            return Err(refusal);
+        }
+        let result = self.test_as_replica(connection, recorder, outcome.is_redirect()).await;
+        result.map_err(|detail| format!("{refusal}{detail}"))
     }
 
     /// Reads the fresh key, and writes an old one, which a store that never overwrites may refuse.
@@ -179,24 +187,42 @@ impl<'a> Probe<'a> {
         Ok(())
     }
 
-    /// Whether the client's host follows another host that accepts writes, as after a failover.
-    /// These requests are not recorded, because a replica may lag.
-    async fn is_replica(&self, connection: &mut WireClient, recorder: &HistoryRecorder) -> bool {
+    /// Tests that the client's host follows another host that accepts writes, as after a failover.
+    /// These requests are not recorded, because a replica may lag. The error continues a sentence.
+    async fn test_as_replica(
+        &self,
+        connection: &mut WireClient,
+        recorder: &HistoryRecorder,
+        has_redirected: bool,
+    ) -> Result<(), String> {
         let key = &KeyId::of_marker(self.params.keys, 0).name(self.client);
         let value = &format!("stage{}", self.stage as u8);
+        let put = ServiceRequest::Put { key, value };
         let home = self.params.home_host(self.client);
         for member in self.client.members.all.iter().filter(|member| member.name != home) {
-            let mut other =
-                WireClient::new(self.client, recorder.clone(), self.params, &member.name);
-            if other.send(ServiceRequest::Put { key, value }).await.is_success() {
-                return match connection.send(ServiceRequest::Get { key }).await {
-                    SendOutcome::Response(ServiceResponse::Value(found)) => {
-                        found.as_ref() == Some(value)
-                    }
-                    outcome => outcome.is_redirect(),
-                };
+            let name = &member.name;
+            let mut other = WireClient::new(self.client, recorder.clone(), self.params, name);
+            if !other.send(put).await.is_success() {
+                continue;
             }
+            return match connection.send(ServiceRequest::Get { key }).await {
+                SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == *value => {
+                    Ok(())
+                }
+                outcome if outcome.is_redirect() => Ok(()),
+                outcome if outcome.is_success() => {
+                    Err(format!(", and a write that {name} acknowledged has not reached it"))
+                }
+                _ => Err(format!(
+                    ". {name} accepts writes, but {home} neither serves nor redirects a read of them"
+                )),
+            };
         }
-        false
+        // A shard redirects the keys of others, and may own this one.
+        if has_redirected && connection.send(put).await.is_success() {
+            Ok(())
+        } else {
+            Err(String::new())
+        }
     }
 }

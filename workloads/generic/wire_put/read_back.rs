@@ -2,14 +2,17 @@
 //! that, and may serve the other clients first, so a client gives up only when none makes progress.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use seed::internal::ServiceEvent;
 use seed::workload::Client;
 
-use super::client::WireClient;
-use super::{RETRY_PAUSE, WirePutLoad, replicas};
+use super::client::{SendOutcome, WireClient};
+use super::{RETRY_PAUSE, WirePutLoad, replicas, value};
 use crate::generic::reporter::HistoryRecorder;
+use crate::generic::wire::{ServiceRequest, ServiceResponse};
 
+const CATCH_UP_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The value of `from` that reads from all hosts.
 const EACH_HOST: &str = "each";
 
@@ -35,6 +38,35 @@ impl WirePutLoad {
             || client.time_since_read_back_progress() >= self.params.recovery_timeout(client)
     }
 
+    /// A replica that may serve stale reads has lost nothing just because it lags. The client therefore
+    /// waits, without recording anything, until its last write has arrived there.
+    async fn await_last_write(&self, client: &Client, connection: &mut WireClient) {
+        let Some((key, expected)) = self.with_state(client, |it| it.last_write.clone()) else {
+            return;
+        };
+        let clock = client.host.clock();
+        let deadline = clock.now() + self.params.recovery_timeout(client);
+        let mut pause = RETRY_PAUSE;
+        loop {
+            let outcome = connection.send(ServiceRequest::Get { key: &key }).await;
+            let is_behind = match outcome {
+                SendOutcome::Response(ServiceResponse::Value(ref found)) => {
+                    found.as_deref().map(value::abbreviate) != expected
+                }
+                ref failure => !failure.may_be_from_replica(),
+            };
+            if !is_behind || clock.now() >= deadline {
+                // The wait must not use up the time of a service that answers.
+                if outcome.is_success() {
+                    client.record_read_back_progress();
+                }
+                return;
+            }
+            clock.sleep(pause).await;
+            pause = (2 * pause).min(CATCH_UP_PAUSE_MAX);
+        }
+    }
+
     pub(super) async fn read_keys_back(&self, client: &Client) {
         let params = &self.params;
         let recorder = HistoryRecorder::start_run(client, true);
@@ -43,6 +75,10 @@ impl WirePutLoad {
             |n: usize| WireClient::new(client, recorder.clone(), params, hosts[n % hosts.len()]);
         let mut redirects = 0;
         let mut connection = connect(redirects);
+        let may_be_replica = params.spread || hosts[0] != params.to.0;
+        if may_be_replica && !client.requires_fresh_reads() {
+            self.await_last_write(client, &mut connection).await;
+        }
         let keys = self.written_keys(client);
         let mut readable_key = None;
         for (key, index) in keys.iter().zip(0..) {

@@ -20,12 +20,14 @@ use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::{ClientEvent, KernelEvent};
 use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::{ControlResult, ControlRun, OperationClass, SOAK_PHASE, format_seconds};
+use seed::internal::{
+    ControlResult, ControlRun, INSPECTION_PHASE, OperationClass, SOAK_PHASE, format_seconds,
+};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
-use crate::common::operation_log::OperationLog;
+use crate::common::operation_log::{Ending, OperationLog};
 use crate::common::statistics::quantile_metrics;
 use crate::optional::{in_sync_set, leadership};
 use calm::{Operations, Timeline};
@@ -44,6 +46,14 @@ pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
 /// The first leader may be replaced while the nodes are still starting.
 const STARTUP_NS: Time = 2_000_000_000;
 
+/// The phase in which the clients only read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Inspection {
+    AwaitsService,
+    /// A host has answered. That others do not, or only slowly, is no outage.
+    Reads,
+}
+
 #[derive(Default)]
 struct Degradation {
     log: OperationLog,
@@ -57,6 +67,7 @@ struct Degradation {
     /// From a replay of a seed that soaks.
     without_faults: Option<NormalLatencies>,
     is_after_final_fault: bool,
+    inspection: Option<Inspection>,
     /// Computed once the load has ended.
     findings: OnceCell<(Vec<Measure>, Vec<Warning>)>,
 }
@@ -99,7 +110,13 @@ impl Degradation {
         match event {
             KernelEvent::Phase { name: SOAK_PHASE } => self.soak_began_ns = Some(observed.at),
             KernelEvent::Phase { name: "blackout" } => self.is_after_final_fault = true,
-            KernelEvent::Phase { name: "new_clients" } => self.outages.on_new_clients(),
+            KernelEvent::Phase { name: INSPECTION_PHASE } => {
+                self.inspection = Some(Inspection::AwaitsService);
+                self.outages.on_new_clients();
+            }
+            KernelEvent::Phase { name: "new_clients" } if self.inspection.take().is_none() => {
+                self.outages.on_new_clients()
+            }
             KernelEvent::Booted { boot: 2.. }
             | KernelEvent::Exited { .. }
             | KernelEvent::Panicked { .. }
@@ -220,7 +237,12 @@ impl Check for Degradation {
             return Ok(());
         }
         if let Some(operation) = self.log.observe(observed) {
-            self.outages.record(&operation, view);
+            if self.inspection != Some(Inspection::Reads) {
+                self.outages.record(&operation, view);
+            }
+            if operation.ending == Ending::Answered {
+                self.inspection = self.inspection.and(Some(Inspection::Reads));
+            }
             if view.phase_times().load_ended.is_none() {
                 self.operations.record(&operation);
             }

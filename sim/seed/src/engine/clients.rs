@@ -87,6 +87,7 @@ impl Engine {
             scenario_duration: self.config.scenario_duration,
             must_be_served: self.config.probes_service,
             cut_off_hosts,
+            requires_fresh_reads: self.config.requires_fresh_reads,
             first_start: self.config.first_start,
             is_renewed: matches!(self.phase, super::RunPhase::RenewedLoad(_)),
         };

@@ -117,12 +117,6 @@ impl FaultControl<'_> {
         self.world.env.faults.add_effects(self.plan_entry_index, count);
     }
 
-    /// The number of effects that this fault has had so far.
-    #[doc(hidden)]
-    pub fn effect_count(&self) -> u64 {
-        self.world.env.faults.effect_count(self.plan_entry_index)
-    }
-
     /// The current virtual time.
     pub fn now(&self) -> Time {
         self.world.now()

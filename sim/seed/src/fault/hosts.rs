@@ -142,6 +142,16 @@ impl FaultControl<'_> {
         self.add_effects(effects);
     }
 
+    /// Kills and starts the host's process, if this fault has had any effect. That is none itself.
+    #[doc(hidden)]
+    pub fn restart_if_affected(&mut self, host: usize) {
+        if self.world.env.faults.effect_count(self.plan_entry_index) > 0 {
+            self.world.env.hosts[host].keep_down(self.plan_entry_index);
+            self.world.crash_process(host);
+            self.boot(host);
+        }
+    }
+
     /// Cuts the host's power. How much unsynced data survives is sampled, or read from the replayed
     /// plan.
     pub fn power_loss(&mut self, host: usize) {

@@ -160,6 +160,8 @@ pub(super) fn build_run_setup(
         settle_phase_ns: nanos(scenario.head.settle),
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
+        requires_fresh_reads: scenario.checks.iter().any(|check| check.word == "linearizable")
+            || details.keys.check.consistency.0 == "linearizable",
         cut_off_nodes: sample_cut_off_nodes(scenario, details, options),
         is_control_run: false,
         skips_load: false,

@@ -61,6 +61,22 @@ static int are_all_copied(int wanted) {
     return 1;
 }
 
+static FILE *dial(const char *host);
+
+static int put(FILE *host, const char *command, const char *key, const char *value) {
+    char line[TEXT_MAX];
+    dprintf(fileno(host), "*3\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", strlen(command), command, strlen(key), key,
+            strlen(value), value);
+    return fgets(line, sizeof line, host) && *line == '+';
+}
+
+static const char *forward(const char *key, const char *value) {
+    FILE *primary = dial("n1");
+    int is_done = primary && put(primary, "SET", key, value);
+    if (primary) fclose(primary);
+    return is_done ? "+OK\r\n" : "-ERR timeout\r\n";
+}
+
 static void respond(int fd, char words[][TEXT_MAX], unsigned client) {
     char buffer[2 * TEXT_MAX];
     const char *reply = "-ERR unknown command\r\n", *value = find(words[1], client);
@@ -75,6 +91,8 @@ static void respond(int fd, char words[][TEXT_MAX], unsigned client) {
         reply = buffer;
     } else if (!strcmp(words[0], "COPY")) {
         reply = store(words[1], words[2], 0);
+    } else if (is("lags") && !is_primary) {
+        reply = forward(words[1], words[2]);
     } else if (!is_primary && !is("never_copies")) {
         reply = "-READONLY this is a replica\r\n";
     } else if (!strcmp(words[0], "SET")) {
@@ -132,18 +150,18 @@ static void *replicate(void *argument) {
     for (FILE *replica = NULL;;) {
         int next = copied[index], wanted = count;
         if (!replica) next = remote_count(replica = dial(replicas[index]));
-        for (char line[TEXT_MAX]; next >= 0 && next < wanted; next++) {
-            Record *it = &records[next];
-            dprintf(fileno(replica), "*3\r\n$4\r\nCOPY\r\n$%zu\r\n%s\r\n$%zu\r\n%s\r\n", strlen(it->key), it->key, strlen(it->value), it->value);
-            if (!fgets(line, sizeof line, replica) || *line != '+') next = -2;
-        }
+        if (is("lags")) sleep(1);
+        for (; next >= 0 && next < wanted; next++)
+            if (!put(replica, "COPY", records[next].key, records[next].value)) next = -2;
         if (next < 0 && replica) fclose(replica), replica = NULL;
         if (next < 0 && is("gives_up") && copied[index] > 0) return NULL;
         if (next < 0) sleep(is("retries_late") ? 15 : 1);
         pthread_mutex_lock(&mutex);
         if (next >= 0) copied[index] = next, pthread_cond_broadcast(&changed);
-        if (next < 0 && is("retries_on_write")) wanted = count;
-        while (count == wanted && (next >= 0 || is("retries_on_write"))) pthread_cond_wait(&changed, &mutex);
+        while (next >= 0 && count == wanted) pthread_cond_wait(&changed, &mutex);
+        // The values of the load start otherwise, so only a write after the heal ends this wait.
+        while (next < 0 && is("retries_on_write") && copied[index] && strncmp(records[count - 1].value, "new", 3))
+            pthread_cond_wait(&changed, &mutex);
         pthread_mutex_unlock(&mutex);
     }
 }

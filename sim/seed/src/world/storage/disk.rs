@@ -197,6 +197,11 @@ impl HostDisk {
         found.ok_or_else(|| Error::new(ErrorKind::NotConnected, "the file is closed"))
     }
 
+    /// The write has succeeded, so it excuses no exit.
+    pub fn count_write_without_space(&self, env: &mut Env) {
+        env.faults.count_effect(self.capacity_limits.latest_plan_entry());
+    }
+
     pub fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
         if kind != ErrorKind::StorageFull {
             return;

@@ -1,7 +1,6 @@
 //! The time that the reads, writes and syncs of Linux programs take. Their kernel changes the file
 //! system itself.
 
-use std::io::ErrorKind;
 use std::ops::Range;
 
 use filesystem::{InodeNumber, PAGE_BYTES, SyncScope};
@@ -43,7 +42,7 @@ impl Storage {
     /// A full disk tests a program even if its write succeeds, in space that it had reserved.
     fn count_write_to_full_disk(&self, env: &mut Env, host: usize) {
         if self.disks[host].files().free_bytes() < PAGE_BYTES {
-            self.disks[host].count_failed_write(env, ErrorKind::StorageFull);
+            self.disks[host].count_write_without_space(env);
         }
     }
 
