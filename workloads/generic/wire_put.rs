@@ -13,6 +13,7 @@ mod probe;
 mod read_back;
 mod replicas;
 mod script;
+mod suspects;
 mod value;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ use keys::{KeyId, RecentKeys};
 use load::ClientLoad;
 use mix::Mix;
 use probe::Probe;
+use suspects::Suspects;
 
 host::settings! {
     /// The command that writes a key for the first and only time.
@@ -61,7 +63,8 @@ host::settings! {
         count: u64 = "400", "1..100000000";
         /// The number of successful requests, reads included, after which the load phase ends. With 0
         /// there is no limit. With `swarm`, a seed with a light load thus lasts longer, and meets more
-        /// faults, than one with a heavy load.
+        /// faults, than one with a heavy load. Most seeds also end it when one host has stopped serving
+        /// for no visible reason, before the next fault can repair that host.
         ends_after: u64 = "0", "0..100000000";
         /// The number of keys that each client overwrites. With 0, each put goes to a new key.
         keys: u64 = "10", "0..1000000";
@@ -116,6 +119,7 @@ pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
         mix: OnceLock::new(),
         clients: Mutex::default(),
         recent_keys: Mutex::default(),
+        suspects: Mutex::default(),
         success_count: AtomicU64::new(0),
         inspection_progress_ns: Mutex::default(),
         has_unreadable_key: AtomicBool::new(false),
@@ -156,6 +160,7 @@ struct WirePutLoad {
     mix: OnceLock<Mix>,
     clients: Mutex<BTreeMap<u64, ClientState>>,
     recent_keys: Mutex<RecentKeys>,
+    suspects: Mutex<Suspects>,
     /// The successful requests of the load.
     success_count: AtomicU64,
     /// The virtual time of the last successful read of the inspection, by any client.

@@ -260,6 +260,20 @@ impl Client {
         self.is_renewed
     }
 
+    /// Whether the node is down or paused, or a link between it and another node is blocked. Only the
+    /// length of the load may depend on this.
+    #[doc(hidden)]
+    pub fn is_node_impaired(&self, name: &str) -> bool {
+        let Some(world) = self.run_handle.try_world() else { return false };
+        let hosts = &world.env.hosts;
+        let Some(node) = hosts.index_of(name) else { return false };
+        let is_cut =
+            |peer| [(node, peer), (peer, node)].into_iter().any(|it| world.network.is_blocked(it));
+        let mut peers =
+            hosts.node_indices().filter(|peer| *peer != node && hosts[*peer].has_process());
+        !hosts[node].has_process() || hosts[node].is_paused() || peers.any(is_cut)
+    }
+
     /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.
     #[doc(hidden)]
     pub fn requires_fresh_reads(&self) -> bool {

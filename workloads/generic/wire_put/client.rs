@@ -91,6 +91,7 @@ impl SendOutcome {
 pub(super) struct WireClient {
     client: Client,
     recorder: HistoryRecorder,
+    pub host: String,
     server_addr: Addr,
     protocol: WireProtocol,
     /// Distinguishes the connections of one client, and so its concurrent requests in the history.
@@ -115,6 +116,7 @@ impl WireClient {
         WireClient {
             client: client.clone(),
             recorder,
+            host: to.to_string(),
             server_addr: Addr(format!("{to}:{}", params.port)),
             protocol: params.protocol,
             number: 0,

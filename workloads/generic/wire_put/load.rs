@@ -148,17 +148,37 @@ impl<'a> ClientLoad<'a> {
         self.active_writer_count.fetch_sub(1, Ordering::Relaxed);
     }
 
-    fn count(&self, outcome: &SendOutcome) {
+    fn now_ns(&self) -> u64 {
+        self.client.host.virtual_time_ns().unwrap_or_default()
+    }
+
+    /// Ends the load if this was its last request, or if another host seems to be stuck.
+    fn on_outcome(&self, host: &str, outcome: &SendOutcome) {
         let Self { load, client, .. } = *self;
-        if outcome.is_success()
-            && load.success_count.fetch_add(1, Ordering::Relaxed) + 1 == self.mix.ends_after
-        {
+        let mut suspects = lock(&load.suspects);
+        if outcome.is_success() || outcome.is_redirect() {
+            suspects.on_answer(host);
+        }
+        if self.mix.stuck_after.is_some() {
+            suspects.excuse(self.now_ns(), |host| client.is_node_impaired(host));
+        }
+        if !outcome.is_success() {
+            return;
+        }
+        let is_last = load.success_count.fetch_add(1, Ordering::Relaxed) + 1 == self.mix.ends_after;
+        let is_stuck = self
+            .mix
+            .stuck_after
+            .is_some_and(|patience| suspects.on_success(self.now_ns(), patience));
+        if is_last || is_stuck {
             client.end_load_phase();
         }
     }
 
     async fn read(&self, connection: &mut WireClient, id: u64, key: &str) {
-        self.count(&connection.get(id, key).await);
+        lock(&self.load.suspects).on_request(&connection.host, self.now_ns());
+        let outcome = connection.get(id, key).await;
+        self.on_outcome(&connection.host, &outcome);
     }
 
     async fn write(&self, connection: &mut WireClient, op: u64, step: &Step) -> SendOutcome {
@@ -169,6 +189,7 @@ impl<'a> ClientLoad<'a> {
             state.interrupted_keys.insert(key.clone());
             state.touched_keys.insert(step.key);
         });
+        lock(&load.suspects).on_request(&connection.host, self.now_ns());
         let label = |size| value::label(format!("op{op}-{}", client.host.name()), size);
         let outcome = match (step.value_size, step.key) {
             (None, _) => connection.delete(id, &key).await,
@@ -176,7 +197,7 @@ impl<'a> ClientLoad<'a> {
             (Some(size), KeyId::Appended(_)) => connection.append(id, &key, &label(size)).await,
             (Some(size), _) => connection.put(id, &key, &label(size)).await,
         };
-        self.count(&outcome);
+        self.on_outcome(&connection.host, &outcome);
         load.with_state(client, |state| {
             if outcome.is_success() {
                 let is_counter = matches!(step.key, KeyId::Incremented(_));

@@ -13,6 +13,9 @@ use super::{CreateCommand, WirePutParams};
 
 /// The `within` for which the shortest timeouts are given. A longer one stretches them.
 const USUAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The share of a cluster's seeds whose load is a flood, and how much faster than `think` that is.
+const FLOOD_CHANCE: Ratio = Ratio(400_000);
+const FLOOD_SPEEDUP: u32 = 3;
 /// The number of keys that all clients write, unless a seed picks it.
 const SHARED_KEYS_MAX: u64 = 4;
 /// The time between two writes of all clients, which spreads the operations of a soak over 2 min.
@@ -66,6 +69,8 @@ pub(super) struct Mix {
     pub create_with: CreateCommand,
     /// The successful requests after which the load ends, or 0.
     pub ends_after: u64,
+    /// The load also ends when a host has not served for this long, although others do.
+    pub stuck_after: Option<Duration>,
 }
 
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -105,6 +110,7 @@ impl Mix {
             shared_keys: SHARED_KEYS_MAX,
             create_with: params.create_with,
             ends_after: params.ends_after,
+            stuck_after: None,
         }
     }
 
@@ -119,7 +125,8 @@ impl Mix {
         let purges = if pick(rng, &[false, true]) && deletes.0 > 0 { percent(2) } else { Ratio(0) };
         // Most bugs of a cluster need many faults and few requests, and the requests are what costs.
         let is_cluster = host_count > 1 && params.in_flight > 1;
-        let slowdown = pick(rng, if is_cluster { &[1, 2, 4, 8, 12] } else { &[1, 1, 2] });
+        let is_flood = is_cluster && params.ends_after > 0 && rng.chance(FLOOD_CHANCE.0);
+        let slowdown = pick(rng, if is_cluster { &[1, 3, 6, 12] } else { &[1, 1, 2] });
         // Each key is read back twice, from every host.
         let keys = if is_cluster { [2, 2, 10] } else { [2, 10, params.keys] };
         let growth = if is_cluster { [3, 10, 30] } else { [5, 20, 60] };
@@ -140,7 +147,7 @@ impl Mix {
         let has_gap_to_use = is_cluster && has_spare_connection && !gap_length.is_zero();
         let reader_slowdown = reader_slowdown.or(has_gap_to_use.then_some(8));
         let value_size = pick(rng, &[0, 100, 1_000, 5_000, 20_000, u64::MAX]);
-        Mix {
+        let mix = Mix {
             keys: pick(rng, &keys).min(params.keys),
             reads: Ratio(params.reads.0 * pick(rng, &[1, 4, 4, 12]) / 4).min(percent(100)),
             timeout_min: Duration::from_millis(pick(rng, &[150, 150, 400, 1_000]))
@@ -160,10 +167,33 @@ impl Mix {
             reader_pause: reader_slowdown.map(|factor| stretch(params.think, factor)),
             reads_elsewhere: percent(reads_elsewhere),
             ends_after,
+            // A server that is slow to start or to reconnect must have seeds that go on regardless.
+            stuck_after: pick(rng, &[None, Some(params.within / 2), Some(params.within)])
+                .filter(|_| ends_after > 0),
             moves_when_refused: params.shared.0 > 0,
             shared: Ratio(pick(rng, &[0, params.shared.0 / 3, params.shared.0])),
             shared_keys: pick(rng, &[1, 2, SHARED_KEYS_MAX]),
             create_with: pick(rng, &[CreateCommand::Set, params.create_with, params.create_with]),
+        };
+        if is_flood { mix.into_flood(params) } else { mix }
+    }
+
+    /// Many writes and little else, so that a host which is away for a moment needs a snapshot, and a
+    /// leader that is cut off collects a long tail. Writes that arrive together are cheap.
+    fn into_flood(self, params: &WirePutParams) -> Mix {
+        let think = stretch(params.think, params.in_flight);
+        Mix {
+            writers: params.in_flight,
+            think: DurationRange { min: think.min / FLOOD_SPEEDUP, max: think.max / FLOOD_SPEEDUP },
+            is_in_step: true,
+            ends_after: 2 * params.ends_after,
+            reads: Ratio(params.reads.0 / 8),
+            reads_elsewhere: Ratio(0),
+            reader_pause: self.reader_pause.map(|_| stretch(params.think, 8)),
+            growth: if params.keys == 0 { self.growth } else { percent(2) },
+            bursts: Ratio(0),
+            gap: Duration::ZERO..Duration::ZERO,
+            ..self
         }
     }
 

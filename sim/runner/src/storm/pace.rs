@@ -10,7 +10,7 @@ use crate::builder::{Table, Value};
 use crate::default_faults::{CLIENT_START_DELAY, FaultTimes, USUAL_FAILOVER};
 
 /// The longest load of a cluster, unless the user gives its length.
-const FAILOVERS_PER_LOAD: u32 = 96;
+const FAILOVERS_PER_LOAD: u32 = 64;
 /// Such a load ends after this many requests of the built-in clients, because they are what costs.
 const REQUESTS_PER_LOAD: u64 = 900;
 /// A user's client sends at its own pace, so it gets the length of a typical load.
