@@ -443,6 +443,11 @@ fn a_sweep_does_not_resume_after_a_script_has_changed() {
     ];
     for (name, table) in cases {
         let dir = project(&format!("resume_{name}"));
+        // Each link that another test makes to the service sets its ctime, which a running sweep takes
+        // for a change. Another process makes the copy, so this one never has it open for writing.
+        let mut copy = std::process::Command::new("cp");
+        std::fs::remove_file(dir.0.join("service")).unwrap();
+        assert!(copy.arg(&*SERVICE).arg(dir.0.join("service")).status().unwrap().success());
         dir.write_file("script", "#!/bin/sh\nexit 0\n");
         dir.run_service("healthy", "short", &format!("{CRASH}{table}"), "")
             .assert_exit_and_phrases(0, &[]);
@@ -511,11 +516,10 @@ fn hosts_that_do_not_replicate_are_named_and_fail_with_spread_clients() {
         .assert_exit_and_phrases(0, &["no client contacted n2, n3", "--spread-clients"]);
     dir.storm(None, &format!("{CALM} --hosts 3 --spread-clients"), "healthy")
         .assert_exit_and_phrases(1, &["acknowledged writes lost", "also violated: linearizable"]);
-    let output = dir.storm(
-        None,
-        &format!("{CALM} --hosts 3 --spread-clients --allow-stale-reads"),
-        "healthy",
-    );
+    let stale = format!("{CALM} --hosts 3 --spread-clients --allow-stale-reads");
+    dir.storm(None, &stale, "healthy")
+        .assert_exit_and_phrases(2, &["do not converge", "--set compare=false"]);
+    let output = dir.storm(None, &format!("{stale} --set compare=false"), "healthy");
     assert!(output.exit_code == 0 && !output.raw_text.contains("contacted"), "{}", output.raw_text);
 }
 
