@@ -260,19 +260,21 @@ fn storm_has_the_comparison_with_its_baseline_in_json() {
     assert_eq!(summary("--remember")["exit"], 0);
     let slower = summary("--set profile.link_latency=2ms..3ms");
     let regressions = slower["baseline"]["regressions"].as_array().unwrap();
-    assert!(regressions.iter().any(|it| it["metric"] == "write_p50"), "{slower}");
+    // Writes mostly wait for the disk, so a slower network shows in the reads.
+    assert!(regressions.iter().any(|it| it["metric"] == "read_p50"), "{slower}");
 }
 
 #[test]
 #[ignore = "slow tier"]
-fn storm_of_a_server_that_starts_after_the_load_names_the_setting_that_waits() {
+fn storm_waits_for_a_slow_start_or_names_the_setting_that_does() {
     let dir = project("late");
     let storm = |options: &str| {
         dir.run_wavetank(&format!(
             "storm --speaks http --port 8080 --seeds 0..4 {options} -- ./service late"
         ))
     };
-    let output = storm("--set settle=30s");
+    assert_quiet_pass(&storm("--set settle=30s"));
+    let output = storm("--set settle=30s --set boot=2s");
     output.assert_exit_and_phrases(6, &["slow to start", "`--set boot=26s`"]);
     assert_quiet_pass(&storm("--set boot=26s"));
 }
