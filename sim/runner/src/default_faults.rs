@@ -4,15 +4,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use host::unit::{DurationRange, parse_duration_range};
+use host::unit::DurationRange;
 
-use crate::builder::Table;
+use crate::builder::{Table, Value};
 
 /// The time from boot to the first request.
 pub const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
 
 /// The failover time for which the durations of the default faults were chosen.
-pub(crate) const USUAL_FAILOVER: Duration = Duration::from_millis(250);
+pub const USUAL_FAILOVER: Duration = Duration::from_millis(250);
 
 /// When a storm's faults fire, and how long they last.
 #[cfg(feature = "full")]
@@ -28,67 +28,73 @@ impl FaultTimes {
     pub fn failovers(&self) -> f64 {
         (self.load.end - self.load.start).div_duration_f64(self.failover)
     }
+}
 
-    /// Makes the longest `lasts` of a default fault as long for this cluster as for a usual one. The
-    /// shortest stays, because a quick restart is a case of its own.
-    pub fn stretch(&self, fault: Table) -> Table {
-        let lasts = fault.get("lasts").and_then(|text| parse_duration_range(&text).ok());
-        let factor = self.failover.div_duration_f64(USUAL_FAILOVER);
-        let lasts = lasts.filter(|it| factor > 1.0 && it.min < it.max);
-        fault.set_some("lasts", lasts.map(|it| DurationRange { max: it.max.mul_f64(factor), ..it }))
-    }
+/// A `lasts` of `ms` for a usual cluster, whose upper end grows with a slower `failover`. The lower
+/// end stays, because a quick restart is a case of its own.
+fn stretched(ms: Range<u64>, failover: Duration) -> DurationRange {
+    let factor = failover.div_duration_f64(USUAL_FAILOVER).max(1.0);
+    let max = Duration::from_millis(ms.end).mul_f64(factor);
+    DurationRange { min: Duration::from_millis(ms.start), max }
 }
 
 /// A fault that hits one host in `chance` of the seeds, between the first request and `load_end`.
-pub fn fault_during_load(kind: &str, load_end: Duration, lasts: &str, chance: &str) -> Table {
+pub fn fault_during_load(
+    kind: &str,
+    load_end: Duration,
+    lasts: impl Into<Value>,
+    chance: &str,
+) -> Table {
     let fault = Table::of_kind(kind).set("on", "one").set("when", CLIENT_START_DELAY..load_end);
     fault.set("lasts", lasts).set("chance", chance)
 }
 
-fn power_loss_after(event: &str, nth: &str, lasts: &str, chance: &str) -> Table {
+fn power_loss_after(event: &str, nth: &str, lasts: DurationRange, chance: &str) -> Table {
     let fault = Table::of_kind("power_loss").set("on", "there");
-    fault.set_all([("when.event", event), ("when.nth", nth), ("lasts", lasts), ("chance", chance)])
+    let fault = fault.set_all([("when.event", event), ("when.nth", nth)]);
+    fault.set("lasts", lasts).set("chance", chance)
 }
 
 /// The default faults for `host_count` hosts. `load_end` is the scenario's `duration`.
-pub fn default_faults(host_count: u64, load_end: Duration) -> Vec<Table> {
+pub fn default_faults(host_count: u64, load_end: Duration, failover: Duration) -> Vec<Table> {
+    let ms = |range| stretched(range, failover);
     let once = |kind, lasts, chance| fault_during_load(kind, load_end, lasts, chance);
     let repeated = |kind, lasts| once(kind, lasts, "40%").set("times", "1..2");
     let mut faults = vec![
-        repeated("crash", "20ms..500ms"),
-        repeated("power_loss", "50ms..500ms"),
-        repeated("stop", "50ms..500ms"),
-        repeated("pause", "20ms..900ms"),
-        repeated("disk_stall", "50ms..900ms"),
-        repeated("disk_slow", "100ms..2s").set("factor", "2..50"),
-        repeated("clock_step", "100ms..2s")
+        repeated("crash", ms(20..500)),
+        repeated("power_loss", ms(50..500)),
+        repeated("stop", ms(50..500)),
+        repeated("pause", ms(20..900)),
+        repeated("disk_stall", ms(50..900)),
+        repeated("disk_slow", ms(100..2000)).set("factor", "2..50"),
+        repeated("clock_step", ms(100..2000))
             .set_all([("by", "10ms..10s"), ("direction", "forwards|backwards")]),
-        repeated("link_half_open", "100ms..2s").set("others", "nodes|clients|all"),
-        once("crash", "20ms..200ms", "15%").set("when", "0ms..50ms").heading(
+        repeated("link_half_open", ms(100..2000)).set("others", "nodes|clients|all"),
+        once("crash", ms(20..200), "15%").set("when", "0ms..50ms").heading(
             "During the first startup: while a server creates its files, and between its first fsyncs.",
         ),
-        power_loss_after("syncing", "1..8", "50ms..200ms", "25%"),
-        power_loss_after("synced", "9..200", "50ms..500ms", "30%").heading(
+        power_loss_after("syncing", "1..8", ms(50..200), "25%"),
+        power_loss_after("synced", "9..200", ms(50..500), "30%").heading(
             "Right after an fsync or a rename, where what the program has not synced shows \
              (Pillai et al., OSDI 2014).",
         ),
-        power_loss_after("renamed", "1..4", "50ms..200ms", "25%"),
-        power_loss_after("renamed", "5..100", "50ms..500ms", "20%"),
-        power_loss_after("dir_synced", "1..8", "50ms..200ms", "15%"),
-        once("thread_holds", "500ms..3s", "40%")
+        power_loss_after("renamed", "1..4", ms(50..200), "25%"),
+        power_loss_after("renamed", "5..100", ms(50..500), "20%"),
+        power_loss_after("dir_synced", "1..8", ms(50..200), "15%"),
+        once("thread_holds", ms(500..3000), "40%")
             .set_all([("on", "each"), ("share", "5%|15%|30%"), ("longest", "32ms|256ms")])
             .heading("Races between threads or processes."),
     ];
     if host_count > 1 {
-        faults.push(repeated("link_slow", "100ms..2s").set("adds", "1ms..100ms"));
-        faults.push(repeated("network_partition", "100ms..2s"));
+        faults.push(repeated("link_slow", ms(100..2000)).set("adds", "1ms..100ms"));
+        faults.push(repeated("network_partition", ms(100..2000)));
     }
     faults.extend([
-        once("link_lossy", "100ms..2s", "25%").set_all([("others", "all"), ("loss", "1%..30%")]),
-        power_loss_after("syncing", "9..400", "20ms..100ms", "60%")
+        once("link_lossy", ms(100..2000), "25%").set_all([("others", "all"), ("loss", "1%..30%")]),
+        power_loss_after("syncing", "9..400", ms(20..100), "60%")
             .set_all([("when.after", "0us..200us"), ("times", "1..4")])
             .heading("At the start of an fsync and inside it, where the most data can be lost or torn."),
-        once("connection_reset", "100ms..1500ms", "30%")
+        once("connection_reset", ms(100..1500), "30%")
             .set_all([("others", "all"), ("writes", "0%|5%|30%")])
             .heading("Connections break, also between a program's `poll` and its write."),
         Table::of_kind("compute_slow")
@@ -103,8 +109,9 @@ pub fn default_faults(host_count: u64, load_end: Duration) -> Vec<Table> {
 
 /// The partitions that leave some links working. They follow a test's own faults, whose positions were
 /// released without them.
-pub fn partial_partitions(host_count: u64, load_end: Duration) -> Vec<Table> {
-    let once = |kind| fault_during_load(kind, load_end, "100ms..2s", "20%");
+pub fn partial_partitions(host_count: u64, load_end: Duration, failover: Duration) -> Vec<Table> {
+    let ms = |range| stretched(range, failover);
+    let once = |kind| fault_during_load(kind, load_end, ms(100..2000), "20%");
     let faults = [
         (2, once("network_partition").set("direction", "in|out").heading("Partial partitions.")),
         (2, once("link_holds").set("direction", "both|in|out")),
@@ -144,10 +151,12 @@ mod tests {
 
     #[test]
     fn default_faults_fit_the_cluster_and_the_duration() {
-        let faults = |host_count| default_faults(host_count, Duration::from_secs(7));
+        let faults =
+            |host_count| default_faults(host_count, Duration::from_secs(7), 2 * USUAL_FAILOVER);
         let is_partition = |fault: &Table| fault.get("kind").unwrap() == "network_partition";
         assert!(faults(2).iter().any(is_partition));
         assert!(!faults(1).iter().any(is_partition));
         assert_eq!(faults(1)[0].get("when").unwrap(), "1s..7s");
+        assert_eq!(faults(1)[0].get("lasts").unwrap(), "20ms..1s");
     }
 }

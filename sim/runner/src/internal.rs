@@ -21,7 +21,7 @@ use seed::scenario::Scenario;
 pub use crate::builder::{Table, Value};
 pub use crate::costs::save_costs_in;
 pub use crate::default_faults::{
-    CLIENT_START_DELAY, default_faults, fault_during_load, partial_partitions,
+    CLIENT_START_DELAY, USUAL_FAILOVER, default_faults, fault_during_load, partial_partitions,
 };
 use crate::error::Error;
 pub use crate::external_programs::has_images;

@@ -267,11 +267,10 @@ impl StormConfig {
         if self.is_cluster() {
             scenario = scenario.set("guess_leader", true).note(&pace.describe());
         }
-        let stretched =
-            |faults: Vec<Table>| faults.into_iter().map(|fault| pace.faults.stretch(fault));
+        let failover = pace.faults.failover;
         if !self.final_fault_only {
             scenario =
-                scenario.append("fault", stretched(default_faults(self.host_count, load_end)));
+                scenario.append("fault", default_faults(self.host_count, load_end, failover));
             if self.application.is_some() {
                 scenario = scenario.append("fault", service_faults(load_end));
             }
@@ -285,7 +284,7 @@ impl StormConfig {
         }
         if !self.final_fault_only {
             scenario =
-                scenario.append("fault", stretched(partial_partitions(self.host_count, load_end)));
+                scenario.append("fault", partial_partitions(self.host_count, load_end, failover));
             scenario =
                 scenario.append("fault", self.application.is_none().then(|| full_disk(load_end)));
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::doc::TomlDoc;
 use host::text::shell_quote;
-use kernel::internal::{Table, Value, default_faults, run_seed};
+use kernel::internal::{Table, USUAL_FAILOVER, Value, default_faults, run_seed};
 use kernel::run::Options;
 use kernel::session::Session;
 use proptest::prelude::*;
@@ -46,7 +46,7 @@ proptest! {
 #[test]
 fn built_scenario_and_its_file_give_the_same_run() {
     let load_end = Duration::from_secs(2);
-    let mut faults = default_faults(3, load_end);
+    let mut faults = default_faults(3, load_end, USUAL_FAILOVER);
     faults.retain(|it| ["crash", "power_loss", "pause"].contains(&&*it.get("kind").unwrap()));
     let built = Table::new()
         .set("title", AWKWARD)

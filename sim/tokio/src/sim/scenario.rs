@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::show_duration;
-use runner::internal::{Table, Value, default_faults, fault_during_load, partial_partitions};
+use runner::internal::{
+    Table, USUAL_FAILOVER, Value, default_faults, fault_during_load, partial_partitions,
+};
 use seed::registry::{Definition, Registry};
 
 use super::applicable::check_applies;
@@ -128,7 +130,7 @@ fn faults(spec: &Spec, names: &HostNames) -> Vec<Table> {
     let end = START_DELAY + spec.duration();
     let mut faults = Vec::new();
     if spec.has_default_faults() {
-        faults = default_faults(spec.mains.len() as u64, end);
+        faults = default_faults(spec.mains.len() as u64, end, USUAL_FAILOVER);
         faults.retain(|fault| fault.get("kind").is_some_and(|kind| check_applies(&kind).is_ok()));
         faults.extend([
             // It replaces `clock_step`.
@@ -147,7 +149,7 @@ fn faults(spec: &Spec, names: &HostNames) -> Vec<Table> {
         faults.push(Table::new().set_all(fault.keys(&when)));
     }
     if spec.has_default_faults() {
-        faults.extend(partial_partitions(spec.mains.len() as u64, end));
+        faults.extend(partial_partitions(spec.mains.len() as u64, end, USUAL_FAILOVER));
     }
     faults
 }
