@@ -376,6 +376,11 @@ pub trait Backend: Send + Sync + 'static {
     fn note_refusal(&self, refusal: Refusal) {
         self.note(NoteKind::Refusal, &refusal.to_string());
     }
+    /// Whether the host has just met a full disk, after which it will be restarted.
+    #[doc(hidden)]
+    fn may_give_up_on_full_disk(&self) -> bool {
+        false
+    }
     /// Stores a value in the host's memory for the next boot. A power loss discards it.
     fn leave(&self, state: RetainedState) {
         drop(state);

@@ -30,6 +30,11 @@ pub fn note_refusal(host: &Host, refusal: Refusal) {
     host.backend.note_refusal(refusal);
 }
 
+/// Whether the host has just met a full disk, after which it will be restarted.
+pub fn may_give_up_on_full_disk(host: &Host) -> bool {
+    host.backend.may_give_up_on_full_disk()
+}
+
 /// What a runtime knows about its use of the host, and the simulator's models do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {

@@ -424,6 +424,11 @@ impl Backend for SimBackend {
         });
     }
 
+    fn may_give_up_on_full_disk(&self) -> bool {
+        self.with_world_in_any_boot(|world| world.may_give_up_on_full_disk(self.host_index))
+            .unwrap_or(false)
+    }
+
     fn attachment(&self) -> Option<Attachment> {
         self.run_handle.try_world()?.env.attachment.clone()
     }

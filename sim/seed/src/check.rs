@@ -117,8 +117,7 @@ impl CheckView<'_> {
     /// way then.
     #[doc(hidden)]
     pub fn may_give_up_on_full_disk(&self, host: usize) -> bool {
-        self.world.storage.disk(host).is_full_until_restart()
-            && self.has_recent_injected_error(host)
+        self.world.may_give_up_on_full_disk(host)
     }
 
     /// Whether the host's process is paused.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use host::NoteKind;
 
 use super::{backtrace, core_file};
-use crate::abi::SigInfo;
+use crate::abi::{SigInfo, Signal};
 use crate::context::Context;
 
 /// A program may crash at every start, and the first few crashes are enough.
@@ -21,7 +21,11 @@ pub fn report(ctx: &Context, info: &SigInfo) {
     if info.is_fault() {
         text += &format!(" at address {:#x}", info.fault_address());
     }
+    // Many servers stop on a failed write by aborting, as `no_process_crash` allows.
+    let has_given_up = info.signal() == Signal::SIGABRT
+        && host::internal::may_give_up_on_full_disk(&ctx.machine.host);
     match &debugger.options {
+        _ if has_given_up => {}
         None => ctx.machine.host.note(NoteKind::Crash, &text),
         Some(options) => {
             let number = options.crash_count.fetch_add(1, Ordering::Relaxed) + 1;

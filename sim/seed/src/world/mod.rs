@@ -102,6 +102,12 @@ pub struct World {
 }
 
 impl World {
+    /// Whether the host has just met a full disk, after which it will be restarted.
+    pub(crate) fn may_give_up_on_full_disk(&self, host: usize) -> bool {
+        self.storage.disk(host).is_full_until_restart()
+            && self.env.hosts[host].has_recent_injected_error(self.now())
+    }
+
     /// Creates the world at time 0, when true wall time is `wall_base_ns`. Client hosts are up, and
     /// nodes have not booted yet.
     pub(crate) fn new(mut env: Env, wall_base_ns: u64) -> World {
