@@ -35,6 +35,8 @@ pub(super) fn cluster_faults(
         let fault = fault.set("when.event", event).set("when.nth", repeats(12.0));
         fault.set("when.after", Duration::ZERO..delay).set("times", repeats(most))
     };
+    // Some states, such as Figure 8 of the Raft paper, need the same fault in several terms in a row.
+    let in_a_row = |fault, delay, most| after(fault, ELECTION, delay, most).set("when.nth", "each");
     let soon = Duration::from_millis(3);
     let later = times.failover / 4;
     let directions = ("direction", "both|both|in|out");
@@ -57,9 +59,8 @@ pub(super) fn cluster_faults(
         timed(fault("pause", "each", [1.0, 3.0], "15%"), 6.0).heading(
             "All timers fire together afterwards, so that several hosts campaign in one term.",
         ),
-        after(fault("link_holds", "there", [0.02, 2.0], "25%"), ELECTION, soon, 8.0)
-            .set_all([directions]),
-        after(fault("network_partition", "there", [1.0, 4.0], "30%"), ELECTION, soon, 8.0)
+        in_a_row(fault("link_holds", "there", [0.02, 2.0], "20%"), soon, 8.0).set_all([directions]),
+        in_a_row(fault("network_partition", "there", [1.0, 4.0], "35%"), 2 * soon, 12.0)
             .set_all([directions])
             .heading("A new leader, before its first entry is committed."),
         after(fault("network_partition", "there", [1.0, 4.0], "30%"), ELECTION, later, 8.0),
@@ -80,8 +81,8 @@ pub(super) fn cluster_faults(
                 "Restarts: of the leader, of all hosts, in an election, and under another fault.",
             ),
             timed(fault(kind, "each", [0.02, 0.5], "12%"), 2.0),
-            after(fault(kind, "there", [0.02, 2.0], "12%"), ELECTION, soon, 6.0),
-            after(fault(kind, "follower", [0.004, 0.04], "15%"), ELECTION, soon, 10.0),
+            in_a_row(fault(kind, "there", [0.02, 2.0], "10%"), soon, 6.0),
+            in_a_row(fault(kind, "follower", [0.004, 0.04], "15%"), soon, 10.0),
             after(fault(kind, "there", [0.02, 1.0], "12%"), "fault", 2 * times.failover, 6.0),
             after(fault(kind, "there", [0.02, 0.5], "12%"), "link_healed", later, 6.0),
         ]);
