@@ -18,7 +18,8 @@ use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
 /// In the other seeds, no write comes between the heal and the clients' look at the replicas.
 const CUT_OFF_PPM: u32 = 500_000;
-const SEEDS_PER_SOAK: u64 = 20;
+/// A soak costs as much as seven other seeds, and what it shows seldom depends on the seed.
+const SEEDS_PER_SOAK: u64 = 100;
 /// A soak is expensive to replay. This seed comes late in a search of 20 runs, so few runs are derived from it.
 const SOAK_SEED: u64 = 18;
 /// A soak changes the load. Before it, the ordinary load shows whether latency is back to normal.
