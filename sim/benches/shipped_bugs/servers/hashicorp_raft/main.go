@@ -30,7 +30,11 @@ const (
 	raftPort       = "7001"
 	forwardPort    = "7002"
 	requestTimeout = time.Second
+	retryPause     = 200 * time.Millisecond
+	tryAgain       = "-CLUSTERDOWN try again:"
 )
+
+var errNoLeader = errors.New("there is no leader")
 
 func check(err error) {
 	if err != nil {
@@ -172,7 +176,7 @@ func (server *server) executeAsLeader(command []string) (string, error) {
 func (server *server) forward(command []string) (string, error) {
 	host, _, err := net.SplitHostPort(string(server.raft.Leader()))
 	if err != nil {
-		return "", errors.New("there is no leader")
+		return "", errNoLeader
 	}
 	connection, err := net.DialTimeout("tcp", net.JoinHostPort(host, forwardPort), requestTimeout)
 	if err != nil {
@@ -188,8 +192,26 @@ func (server *server) forward(command []string) (string, error) {
 	return reply, err
 }
 
-// execute returns no reply for a write that failed, because it may still be committed.
-func (server *server) execute(command []string, mayForward bool) string {
+// attempt replies with tryAgain if the command had no effect. A write that fails otherwise may still be committed.
+func (server *server) attempt(command []string, mayForward bool) string {
+	execute := server.executeAsLeader
+	if mayForward && server.raft.State() != raft.Leader {
+		execute = server.forward
+	}
+	reply, err := execute(command)
+	switch {
+	case err == nil:
+		return reply
+	case err == errNoLeader || err == raft.ErrNotLeader || err == raft.ErrLeadershipTransferInProgress:
+		return fmt.Sprintf("%s %v\r\n", tryAgain, err)
+	case command[0] == "GET":
+		return fmt.Sprintf("-CLUSTERDOWN %v\r\n", err)
+	}
+	return fmt.Sprintf("-ERR the outcome is unknown: %v\r\n", err)
+}
+
+// execute waits for a leader, because maintain causes elections without any fault.
+func (server *server) execute(command []string) string {
 	command[0] = strings.ToUpper(command[0])
 	if command[0] == "PING" {
 		return "+PONG\r\n"
@@ -197,15 +219,12 @@ func (server *server) execute(command []string, mayForward bool) string {
 	if len(command) != map[string]int{"GET": 2, "SET": 3, "DEL": 2}[command[0]] {
 		return "-ERR unknown command\r\n"
 	}
-	execute := server.executeAsLeader
-	if mayForward && server.raft.State() != raft.Leader {
-		execute = server.forward
+	for deadline := time.Now().Add(requestTimeout); ; time.Sleep(retryPause) {
+		reply := server.attempt(command, true)
+		if !strings.HasPrefix(reply, tryAgain) || time.Now().After(deadline) {
+			return reply
+		}
 	}
-	reply, err := execute(command)
-	if err != nil && command[0] == "GET" {
-		return fmt.Sprintf("-CLUSTERDOWN %v\r\n", err)
-	}
-	return reply
 }
 
 func (server *server) serveClient(connection net.Conn) {
@@ -218,17 +237,13 @@ func (server *server) serveClient(connection net.Conn) {
 		if len(command) == 0 {
 			continue
 		}
-		reply := server.execute(command, true)
-		if reply == "" {
-			return
-		}
-		io.WriteString(connection, reply)
+		io.WriteString(connection, server.execute(command))
 	}
 }
 
 func (server *server) serveFollower(connection net.Conn) {
 	if command, err := readCommand(bufio.NewReader(connection)); err == nil && len(command) > 0 {
-		gob.NewEncoder(connection).Encode(server.execute(command, false))
+		gob.NewEncoder(connection).Encode(server.attempt(command, false))
 	}
 }
 
