@@ -5,8 +5,10 @@
 //! retried. A rejected request had no effect.
 
 mod client;
+mod divergence;
 mod inspection;
 mod keys;
+mod livelock;
 mod load;
 mod mix;
 mod probe;
@@ -29,8 +31,9 @@ use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
 use crate::generic::wire::WireProtocol;
-use inspection::Divergence;
+use divergence::Divergence;
 use keys::{KeyId, RecentKeys};
+use livelock::RenameBursts;
 use load::ClientLoad;
 use mix::Mix;
 use probe::Probe;
@@ -64,7 +67,7 @@ host::settings! {
         /// The number of successful requests, reads included, after which the load phase ends. With 0
         /// there is no limit. With `swarm`, a seed with a light load thus lasts longer, and meets more
         /// faults, than one with a heavy load. Most seeds also end it when one host has stopped serving
-        /// for no visible reason, before the next fault can repair that host.
+        /// for no visible reason, or seems to be in a livelock, before the next fault can repair it.
         ends_after: u64 = "0", "0..100000000";
         /// The number of keys that each client overwrites. With 0, each put goes to a new key.
         keys: u64 = "10", "0..1000000";
@@ -87,7 +90,7 @@ host::settings! {
         /// The size to which values are padded. Without padding, a value has about 6 bytes.
         value_size: Size = "0B", "0B..64MiB";
         /// With `service_recovers`: whether the hosts are replicas, which must agree after the heal. One
-        /// that does not gets a warning. With `spread`, it fails the run if new writes do not reach it.
+        /// that does not gets a warning. With `spread`, it fails the run if new writes do not repair it.
         compare: bool = "off";
         /// Whether each seed varies the load. `keys`, `shared`, `in_flight`, `deletes`, `value_size`
         /// and `within` are then upper limits, and seeds add keys that are written only once, bursts,
@@ -120,6 +123,7 @@ pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
         clients: Mutex::default(),
         recent_keys: Mutex::default(),
         suspects: Mutex::default(),
+        rename_bursts: Mutex::default(),
         success_count: AtomicU64::new(0),
         inspection_progress_ns: Mutex::default(),
         has_unreadable_key: AtomicBool::new(false),
@@ -161,6 +165,7 @@ struct WirePutLoad {
     clients: Mutex<BTreeMap<u64, ClientState>>,
     recent_keys: Mutex<RecentKeys>,
     suspects: Mutex<Suspects>,
+    rename_bursts: Mutex<RenameBursts>,
     /// The successful requests of the load.
     success_count: AtomicU64,
     /// The virtual time of the last successful read of the inspection, by any client.
@@ -234,7 +239,7 @@ impl WorkloadRun for WirePutLoad {
         Box::pin(async move {
             let params = &self.params;
             if let Some(divergence) = self.with_state(&client, |state| state.divergence.take()) {
-                divergence.test_new_writes(params, &client).await;
+                divergence.judge(params, &client).await;
             }
             let mut interrupted_keys = self.with_state(&client, |state| {
                 let is_read_back = stage != ProbeStage::AfterReadBack;

@@ -88,8 +88,8 @@ struct ServiceRecovers {
     probed_at: Option<Time>,
     is_after_read_back: bool,
     cut_off_hosts: Option<String>,
-    /// The first replica that new writes did not reach, and when the client gave up on it.
-    stuck_replica: Option<(Finding, Time)>,
+    /// The first replica that has diverged for good, or is in a livelock.
+    stuck_replica: Option<(Finding, ViolationKind)>,
     served_count: u64,
     /// By the client's host.
     load: BTreeMap<usize, LoadRecord>,
@@ -228,7 +228,13 @@ impl Check for ServiceRecovers {
             Some(ServiceEvent::Reconnected) => self.cut_off_hosts = None,
             Some(ServiceEvent::ReplicaStuck { why }) => {
                 let finding = Finding::on_host(observed.host, why.clone());
-                self.stuck_replica.get_or_insert((finding, observed.at));
+                let kind = ViolationKind::new("replica_stuck").timed_out_at(observed.at);
+                self.stuck_replica.get_or_insert((finding, kind));
+            }
+            Some(ServiceEvent::Livelock { node, why }) => {
+                let finding = Finding::on_host(*node as usize, why.clone());
+                let kind = ViolationKind::new("livelock").timed_out_at(observed.at);
+                self.stuck_replica.get_or_insert((finding, kind));
             }
             Some(ServiceEvent::FirstStartUnserved { why }) => {
                 self.unserved_first_start.get_or_insert(Unserved {
@@ -267,6 +273,7 @@ impl Check for ServiceRecovers {
         let when = match &failure.cut_off_hosts {
             Some(hosts) => format!("from the majority, with only {hosts} cut off"),
             None if failure.is_after_read_back => "after the read-back".into(),
+            None if view.fault_periods().is_empty() => "after the load, without any fault".into(),
             None => "after all faults were healed".into(),
         };
         let client = view.host_name(*host);
@@ -276,8 +283,7 @@ impl Check for ServiceRecovers {
 
     fn violation_kind(&self, _: &CheckView<'_>) -> Option<ViolationKind> {
         let Some(failure) = self.first_outage() else {
-            let (_, at_ns) = self.stuck_replica.as_ref()?;
-            return Some(ViolationKind::new("replica_stuck").timed_out_at(*at_ns));
+            return self.stuck_replica.clone().map(|(_, kind)| kind);
         };
         let code = match failure.cut_off_hosts {
             Some(_) => "minority_cut_off",

@@ -194,6 +194,13 @@ host::events! {
             /// What the client saw.
             why: String,
         } => Story, "{why}";
+        /// A node repeats the same work without end, although no client sends a request.
+        Livelock = "livelock" {
+            /// Its index.
+            node: u64,
+            /// What it does.
+            why: String,
+        } => Story, "{why}";
         /// The first start of a client's command came after the heal, and none of its writes was
         /// acknowledged.
         FirstStartUnserved = "first_start_not_served" {

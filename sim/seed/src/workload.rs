@@ -274,6 +274,14 @@ impl Client {
         !hosts[node].has_process() || hosts[node].is_paused() || peers.any(is_cut)
     }
 
+    /// The number of renames on each node since the start of the run.
+    #[doc(hidden)]
+    pub fn rename_counts(&self) -> Vec<u64> {
+        let Some(world) = self.run_handle.try_world() else { return Vec::new() };
+        let hosts = &world.env.hosts;
+        hosts.node_indices().map(|node| hosts[node].rename_count).collect()
+    }
+
     /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.
     #[doc(hidden)]
     pub fn requires_fresh_reads(&self) -> bool {

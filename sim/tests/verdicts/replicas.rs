@@ -92,6 +92,25 @@ fn a_replica_that_stays_behind_warns_and_one_that_new_writes_miss_fails() {
 }
 
 #[test]
+fn a_replica_that_takes_new_writes_must_also_get_those_that_it_has_missed() {
+    let dir = project("missed", &STORE);
+    dir.sweep_store("skips_missed", COMPARED, PARTITION, "")
+        .assert_exit_and_phrases(2, &["do not converge", "New writes reach both"]);
+    dir.sweep_store("repairs_slowly", COMPARED, PARTITION, "")
+        .assert_exit_and_phrases(0, &["a replica stays behind"]);
+}
+
+#[test]
+fn a_host_that_renames_without_end_fails_and_one_that_finishes_passes() {
+    let dir = project("livelock", &STORE);
+    let workload = "swarm = true\nends_after = 2000";
+    let options = "--seeds 1..2 --set duration=3s";
+    dir.sweep_store("livelocks", workload, "", options)
+        .assert_exit_and_phrases(2, &["n2 is in a livelock"]);
+    dir.sweep_store("rewrites_files", workload, "", options).assert_exit_and_phrases(0, &["PASS"]);
+}
+
+#[test]
 fn replicas_get_time_to_catch_up_and_unused_hosts_need_not_be_replicas() {
     let dir = project("late", &STORE);
     assert_quiet_pass(&dir.sweep_store("retries_late", COMPARED, PARTITION, ""));

@@ -7,7 +7,7 @@ use host::{Addr, Mono};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::ProgramEvent;
-use programs::internal::{ReplyEvent, reports_corruption};
+use programs::internal::{ReplyEvent, ServerProblem, reports_corruption};
 use seed::workload::Client;
 
 use super::{RETRY_PAUSE, WirePutParams, value};
@@ -103,6 +103,8 @@ pub(super) struct WireClient {
     timeout_bounds: Option<(Duration, Duration)>,
     connection: Option<ServiceConnection>,
     has_had_response: bool,
+    /// How the server did not serve the last request.
+    problem: Option<ServerProblem>,
     reported_errors: BTreeSet<String>,
 }
 
@@ -125,6 +127,7 @@ impl WireClient {
             timeout_bounds: None,
             connection: None,
             has_had_response: false,
+            problem: None,
             reported_errors: BTreeSet::new(),
         }
     }
@@ -211,7 +214,7 @@ impl WireClient {
         outcome
     }
 
-    /// Describes the outcome of a request that did not succeed.
+    /// Describes the outcome of the last request, which did not succeed.
     pub fn describe(&self, outcome: &SendOutcome) -> String {
         let what = match outcome {
             SendOutcome::Unsent => "accepts no connection".to_string(),
@@ -220,7 +223,9 @@ impl WireClient {
                 format!("refuses: {}", first_line(why))
             }
             SendOutcome::Response(ServiceResponse::Indeterminate(body)) => {
-                format!("replies with a server error (5xx) {}", first_line(body)).trim_end().into()
+                let status = self.problem.as_ref().map(ServerProblem::to_string);
+                let status = status.unwrap_or_else(|| "replies with a server error (5xx)".into());
+                format!("{status} {}", first_line(body)).trim_end().into()
             }
             SendOutcome::Response(_) => "sends an unexpected reply".to_string(),
         };
@@ -255,7 +260,8 @@ impl WireClient {
         let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
         let is_served =
             matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
-        if let Some(problem) = stream.take_problem().filter(|_| !is_served) {
+        self.problem = stream.take_problem().filter(|_| !is_served);
+        if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {
                 server: self.server_addr.to_string(),
                 problem,

@@ -2,34 +2,26 @@
 //! through every host and compares the results.
 //!
 //! Reads of the hosts that the load has used are part of the history, so a check that forbids stale
-//! reads sees them. Otherwise a replica may lag. One that still differs when its time is up gets a
-//! warning, and is stuck if new writes do not reach it either.
+//! reads sees them. Otherwise a replica may lag, and `divergence` judges one that still differs when its
+//! time is up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use host::Mono;
 use host::unit::show_duration;
-use host::{Mono, NoteKind};
 use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 
 use super::client::{SendOutcome, WireClient};
-use super::keys::KeyId;
-use super::{RETRY_PAUSE, WirePutLoad, WirePutParams, value};
+use super::divergence::Divergence;
+use super::{RETRY_PAUSE, WirePutLoad, value};
 use crate::common::mutex::lock;
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceRequest, ServiceResponse};
 
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// Two hosts that still return different values when their time is up.
-#[derive(Clone)]
-pub(super) struct Divergence {
-    hosts: [String; 2],
-    /// Which values, as a clause.
-    example: String,
-}
 
 /// A host, and what one client has read there.
 struct Replica {
@@ -88,6 +80,8 @@ impl WirePutLoad {
         if self.success_count.load(Ordering::Relaxed) == 0 {
             return;
         }
+        // Even a read may go through the log, and cause the snapshot that ends a livelock.
+        self.await_end_of_burst(client).await;
         let params = &self.params;
         let keys = self.written_keys(client);
         let recorder = HistoryRecorder::start_probe(client, ProbeStage::AfterHeal);
@@ -221,7 +215,7 @@ impl Inspection<'_> {
                 fewest = differences.len();
                 deadline = self.now() + self.timeout();
             } else if self.now() >= deadline {
-                return Some(self.describe(key, *hosts, differences.len()));
+                return Some(self.describe(key, *hosts));
             }
             // One key shows whether it is worth reading the others.
             let is_catching_up = pause.is_zero();
@@ -243,8 +237,12 @@ impl Inspection<'_> {
         }
     }
 
-    fn describe(&self, key: &str, hosts: [usize; 2], key_count: usize) -> Divergence {
+    fn describe(&self, key: &str, hosts: [usize; 2]) -> Divergence {
         let replicas = hosts.map(|index| &self.replicas[index]);
+        let differing = replicas[0].values.iter().filter(|(key, value)| {
+            replicas[1].values.get(*key).is_some_and(|other| other != *value)
+        });
+        let keys: Vec<String> = differing.map(|(key, _)| key.clone()).collect();
         let [first, second] = replicas.map(|replica| match &replica.values[key] {
             Some(value) => format!("{} returns {value:?}", replica.name),
             None => format!("{} returns null", replica.name),
@@ -252,73 +250,8 @@ impl Inspection<'_> {
         let example = format!(
             "{} after the heal, they differ in {}: for {key:?}, {first} and {second}",
             show_duration(self.timeout()),
-            host::human::count_with_noun(key_count, "keys")
+            host::human::count_with_noun(keys.len(), "keys")
         );
-        Divergence { hosts: replicas.map(|replica| replica.name.clone()), example }
+        Divergence { hosts: replicas.map(|replica| replica.name.clone()), keys, example }
     }
-}
-
-impl Divergence {
-    /// Writes new keys, and reports whether they reach both hosts. Nothing of that is recorded.
-    pub async fn test_new_writes(self, params: &WirePutParams, client: &Client) {
-        let clock = client.host.clock();
-        let recorder = HistoryRecorder::start_probe(client, ProbeStage::AfterHeal);
-        let connect = |host: &str| WireClient::new(client, recorder.clone(), params, host);
-        let wait = params.recovery_timeout(client);
-        let marker = |number| KeyId::of_marker(params.keys, number).name(client);
-        let mut lacking: Vec<&String> = self.hosts.iter().collect();
-        let mut written = Vec::new();
-        let mut deadline = clock.now() + wait;
-        let mut pause = RETRY_PAUSE;
-        for number in 1.. {
-            // Each write may be what pushes the one before it to a replica.
-            let key = marker(number);
-            for offset in 0..client.members.all.len() {
-                let put = ServiceRequest::Put { key: &key, value: "new" };
-                if connect(params.host_after_home(client, offset)).send(put).await.is_success() {
-                    deadline = if written.is_empty() { clock.now() + wait } else { deadline };
-                    written.push(key);
-                    break;
-                }
-            }
-            clock.sleep(pause).await;
-            for host in std::mem::take(&mut lacking) {
-                if !has_any_marker(connect(host), &written).await {
-                    lacking.push(host);
-                }
-            }
-            if lacking.is_empty() || clock.now() >= deadline {
-                break;
-            }
-            pause = (2 * pause).min(wait / 8);
-        }
-        let Divergence { hosts: [first, second], example } = &self;
-        let text = format!("the replicas {first} and {second} do not converge; {example}");
-        let Some(stuck) = lacking.first().filter(|_| !written.is_empty()) else {
-            return client.host.note(
-                NoteKind::Warning,
-                &format!("a replica stays behind until the next write, or for good: {text}"),
-            );
-        };
-        let why =
-            format!("{text}. New writes did not reach {stuck} within {}", show_duration(wait));
-        if params.spread {
-            let why = format!("{why}. If the hosts are not replicas, pass `--set compare=false`");
-            client.host.emit(ServiceEvent::ReplicaStuck { why });
-        } else {
-            let advice = "That fails a run in which the clients use that host (--spread-clients)";
-            client.host.note(NoteKind::Warning, &format!("{why}. {advice}"));
-        }
-    }
-}
-
-/// Whether the host has the oldest or the newest of the `written` keys.
-async fn has_any_marker(mut connection: WireClient, written: &[String]) -> bool {
-    for key in written.first().into_iter().chain(written.last()) {
-        let outcome = connection.send(ServiceRequest::Get { key }).await;
-        if matches!(outcome, SendOutcome::Response(ServiceResponse::Value(Some(_)))) {
-            return true;
-        }
-    }
-    false
 }

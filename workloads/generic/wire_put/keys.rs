@@ -1,6 +1,6 @@
 //! The keys of the built-in clients, and those that are worth reading now.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use host::Rng;
 use seed::internal::ProbeStage;
@@ -74,6 +74,8 @@ pub(super) struct RecentKeys {
     acknowledged: VecDeque<String>,
     /// Such a write may take effect at any time, but must not vanish once it has been read.
     indeterminate: VecDeque<String>,
+    /// When the outcome of such a write became unknown, until a later one is acknowledged.
+    unsynced_since_ns: BTreeMap<String, u64>,
 }
 
 fn push_bounded(keys: &mut VecDeque<String>, key: String) {
@@ -84,12 +86,20 @@ fn push_bounded(keys: &mut VecDeque<String>, key: String) {
 }
 
 impl RecentKeys {
-    pub fn add_acknowledged(&mut self, key: String) {
+    pub fn add_acknowledged(&mut self, key: String, sent_ns: u64) {
+        self.unsynced_since_ns.retain(|_, since_ns| *since_ns > sent_ns);
         push_bounded(&mut self.acknowledged, key);
     }
 
-    pub fn add_indeterminate(&mut self, key: String) {
+    pub fn add_indeterminate(&mut self, key: String, now_ns: u64) {
+        self.unsynced_since_ns.insert(key.clone(), now_ns);
         push_bounded(&mut self.indeterminate, key);
+    }
+
+    /// Whether a restarted server may have recovered the key's value from the page cache. Few servers
+    /// fsync what they recover, so it is durable only after the next acknowledged write.
+    pub fn may_be_unsynced(&self, key: &str) -> bool {
+        self.unsynced_since_ns.contains_key(key)
     }
 
     /// Mostly the latest write, which is the likeliest to be missing on a host, unless the load

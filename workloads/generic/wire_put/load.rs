@@ -161,6 +161,9 @@ impl<'a> ClientLoad<'a> {
         }
         if self.mix.stuck_after.is_some() {
             suspects.excuse(self.now_ns(), |host| client.is_node_impaired(host));
+            if lock(&load.rename_bursts).update(self.now_ns(), &client.rename_counts()) {
+                client.end_load_phase();
+            }
         }
         if !outcome.is_success() {
             return;
@@ -176,6 +179,11 @@ impl<'a> ClientLoad<'a> {
     }
 
     async fn read(&self, connection: &mut WireClient, id: u64, key: &str) {
+        let params = &self.load.params;
+        // A replicated system must not serve what it can still lose. A single server seldom promises that.
+        if params.swarm && !params.spread && lock(&self.load.recent_keys).may_be_unsynced(key) {
+            return;
+        }
         lock(&self.load.suspects).on_request(&connection.host, self.now_ns());
         let outcome = connection.get(id, key).await;
         self.on_outcome(&connection.host, &outcome);
@@ -189,7 +197,8 @@ impl<'a> ClientLoad<'a> {
             state.interrupted_keys.insert(key.clone());
             state.touched_keys.insert(step.key);
         });
-        lock(&load.suspects).on_request(&connection.host, self.now_ns());
+        let sent_ns = self.now_ns();
+        lock(&load.suspects).on_request(&connection.host, sent_ns);
         let label = |size| value::label(format!("op{op}-{}", client.host.name()), size);
         let outcome = match (step.value_size, step.key) {
             (None, _) => connection.delete(id, &key).await,
@@ -210,9 +219,10 @@ impl<'a> ClientLoad<'a> {
             }
         });
         if outcome.is_success() {
-            lock(&load.recent_keys).add_acknowledged(key);
+            lock(&load.recent_keys).add_acknowledged(key, sent_ns);
+            lock(&load.rename_bursts).on_acknowledged_write();
         } else if !outcome.had_no_effect() {
-            lock(&load.recent_keys).add_indeterminate(key);
+            lock(&load.recent_keys).add_indeterminate(key, self.now_ns());
         }
         outcome
     }

@@ -77,6 +77,17 @@ static const char *forward(const char *key, const char *value) {
     return is_done ? "+OK\r\n" : "-ERR timeout\r\n";
 }
 
+// A replica rewrites a file after its 40th record, 300 times or without end.
+static void *rewrite(void *unused) {
+    while (count < 40) usleep(10000);
+    for (int i = 0; i < 300 || is("livelocks"); i++) {
+        close(creat("snapshot.tmp", 0644));
+        rename("snapshot.tmp", "snapshot");
+        usleep(5000);
+    }
+    return unused;
+}
+
 static void respond(int fd, char words[][TEXT_MAX], unsigned client) {
     char buffer[2 * TEXT_MAX];
     const char *reply = "-ERR unknown command\r\n", *value = find(words[1], client);
@@ -145,14 +156,32 @@ static int remote_count(FILE *host) {
     return host && dprintf(fileno(host), "*1\r\n$5\r\nCOUNT\r\n") > 0 && fgets(line, sizeof line, host) ? atoi(line) : -1;
 }
 
+static void spawn(void *(*run)(void *), long argument) {
+    pthread_t thread;
+    if (pthread_create(&thread, NULL, run, (void *)argument) || pthread_detach(thread)) exit(1);
+}
+
+static void *repair(void *index) {
+    sleep(100);
+    FILE *replica = dial(replicas[(long)index]);
+    for (int i = 0; replica && i < count; i++) put(replica, "COPY", records[i].key, records[i].value);
+    return NULL;
+}
+
 static void *replicate(void *argument) {
-    int index = (long)argument;
+    int index = (long)argument, has_failed = 0;
     for (FILE *replica = NULL;;) {
         int next = copied[index], wanted = count;
         if (!replica) next = remote_count(replica = dial(replicas[index]));
         if (is("lags")) sleep(1);
+        // These forget what the replica has missed, and only the second copies everything again later.
+        if (has_failed && next >= 0 && (is("skips_missed") || is("repairs_slowly"))) {
+            next = wanted, has_failed = 0;
+            if (is("repairs_slowly")) spawn(repair, index);
+        }
         for (; next >= 0 && next < wanted; next++)
             if (!put(replica, "COPY", records[next].key, records[next].value)) next = -2;
+        has_failed |= next < 0 && copied[index] > 0;
         if (next < 0 && replica) fclose(replica), replica = NULL;
         if (next < 0 && is("gives_up") && copied[index] > 0) return NULL;
         if (next < 0) sleep(is("retries_late") ? 15 : 1);
@@ -164,11 +193,6 @@ static void *replicate(void *argument) {
             pthread_cond_wait(&changed, &mutex);
         pthread_mutex_unlock(&mutex);
     }
-}
-
-static void spawn(void *(*run)(void *), long argument) {
-    pthread_t thread;
-    if (pthread_create(&thread, NULL, run, (void *)argument) || pthread_detach(thread)) exit(1);
 }
 
 int main(int argc, char **argv) {
@@ -189,6 +213,7 @@ int main(int argc, char **argv) {
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
     if (bind(listener, (void *)&address, sizeof address) || listen(listener, CLIENTS_MAX)) return 1;
     replica_count = is_primary && !is("never_copies") ? argc - 2 : 0;
+    if (!strcmp(host, "n2") && (is("livelocks") || is("rewrites_files"))) spawn(rewrite, 0);
     for (long i = 0; i < replica_count; i++) spawn(replicate, i);
     for (long fd;;) if ((fd = accept(listener, NULL, NULL)) >= 0) spawn(serve, fd);
 }

@@ -190,7 +190,7 @@ impl ViolationExplainer<'_> {
                 let advice = if self.history.is_of_rust_node {
                     "record `OpOutcome::Unknown`, not `Fail`"
                 } else {
-                    "print \"info\", not \"fail\""
+                    "print \"info\", not \"fail\"; built-in clients do so if the error says \"timeout\""
                 };
                 let details = format!(
                     "{read_phrase} returned the value of {} (after a timeout a client must {advice})",
