@@ -234,7 +234,9 @@ impl Check for ServiceRecovers {
             Some(ServiceEvent::Livelock { node, why }) => {
                 let finding = Finding::on_host(*node as usize, why.clone());
                 let kind = ViolationKind::new("livelock").timed_out_at(observed.at);
-                self.stuck_replica.get_or_insert((finding, kind));
+                self.stuck_replica = Some((finding.clone(), kind));
+                // Each further second of a livelock costs seconds of CPU time.
+                return Err(finding);
             }
             Some(ServiceEvent::FirstStartUnserved { why }) => {
                 self.unserved_first_start.get_or_insert(Unserved {

@@ -316,7 +316,7 @@ impl History {
             if !expected {
                 world.env.termination.request_stop();
             }
-            self.add_violation(violation_from_finding(world, check, now, finding), kind, expected);
+            self.add_finding(world, check, finding, kind, expected);
         }
     }
 
@@ -477,6 +477,26 @@ impl History {
     }
 
     /// Records a violation of a safety property.
+    /// A finding whose kind has timed out is a failure of liveness.
+    fn add_finding(
+        &mut self,
+        world: &World,
+        check: String,
+        finding: Finding,
+        kind: Option<ViolationKind>,
+        expected: bool,
+    ) {
+        let timed_out_at = kind.as_ref().and_then(|kind| kind.timed_out_at_ns);
+        let at_ns = timed_out_at.unwrap_or(world.now());
+        let violation = violation_from_finding(world, check, at_ns, finding);
+        if timed_out_at.is_some() {
+            self.has_timed_out |= !expected;
+            self.push_violation(violation, kind);
+        } else {
+            self.add_violation(violation, kind, expected);
+        }
+    }
+
     fn add_violation(&mut self, violation: Violation, kind: Option<ViolationKind>, expected: bool) {
         if !expected {
             self.first_unexpected_violation.get_or_insert(self.violations.len());

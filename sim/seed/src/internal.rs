@@ -85,6 +85,23 @@ pub enum ServerReaction {
     Unanswered,
 }
 
+/// Counts of a node's work.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NodeActivity {
+    pub rename_count: u64,
+    /// The messages that have arrived on its streams.
+    pub message_count: u64,
+}
+
+impl NodeActivity {
+    pub fn since(self, earlier: NodeActivity) -> NodeActivity {
+        NodeActivity {
+            rename_count: self.rename_count - earlier.rename_count,
+            message_count: self.message_count - earlier.message_count,
+        }
+    }
+}
+
 /// A request of a client that has had no response.
 #[derive(Clone, Debug)]
 pub struct OpenRequest {

@@ -274,12 +274,12 @@ impl Client {
         !hosts[node].has_process() || hosts[node].is_paused() || peers.any(is_cut)
     }
 
-    /// The number of renames on each node since the start of the run.
+    /// What each node has done since the start of the run.
     #[doc(hidden)]
-    pub fn rename_counts(&self) -> Vec<u64> {
+    pub fn node_activity(&self) -> Vec<crate::internal::NodeActivity> {
         let Some(world) = self.run_handle.try_world() else { return Vec::new() };
         let hosts = &world.env.hosts;
-        hosts.node_indices().map(|node| hosts[node].rename_count).collect()
+        hosts.node_indices().map(|node| hosts[node].activity).collect()
     }
 
     /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.

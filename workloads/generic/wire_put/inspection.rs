@@ -80,8 +80,6 @@ impl WirePutLoad {
         if self.success_count.load(Ordering::Relaxed) == 0 {
             return;
         }
-        // Even a read may go through the log, and cause the snapshot that ends a livelock.
-        self.await_end_of_burst(client).await;
         let params = &self.params;
         let keys = self.written_keys(client);
         let recorder = HistoryRecorder::start_probe(client, ProbeStage::AfterHeal);
@@ -120,6 +118,8 @@ impl Inspection<'_> {
     /// A rate-limited service may serve the other clients first, so their progress counts too.
     async fn read(&mut self, index: usize) {
         let Inspection { load, client, .. } = *self;
+        // Even a read may go through the log, and cause the snapshot that ends a livelock.
+        load.await_end_of_burst(client).await;
         let on_progress = || *lock(&load.inspection_progress_ns) = client.host.virtual_time_ns();
         self.replicas[index].read(on_progress).await;
     }

@@ -2,30 +2,45 @@
 //! rejects the next entry, and gets the snapshot again. It may still forward its clients' requests, and
 //! the next snapshot or fault repairs it, so no request shows this.
 //!
-//! The sign is a burst of renames in a cluster that seldom renames. That only ends the load. The verdict
-//! needs more renames, while no request is sent, than the whole load could have left to do.
+//! The sign is a burst of renames in a cluster that seldom renames. That only makes the clients stop. The
+//! verdict needs more work, without any request, than the whole load could have left to do.
 
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
-use seed::internal::ServiceEvent;
+use seed::internal::{NodeActivity, ServiceEvent};
 use seed::workload::Client;
 
 use super::WirePutLoad;
 use crate::common::mutex::lock;
 
-/// A burst ends with a period of this length that has fewer renames. A timer is seldom that fast.
+/// The time over which rates are taken.
 const PERIOD: Duration = Duration::from_millis(250);
-const RENAMES_PER_PERIOD_MIN: u64 = 10;
-/// A burst of this length ends the load. The start of a server may rename a dozen files.
+/// A burst has at least this many renames in a period, on average.
+const BURST_RENAMES_PER_PERIOD: u64 = 2;
+/// A burst of this length is suspect. The start of a server may rename a dozen files.
 const SUSPECT_RENAMES: u64 = 24;
 /// Such a burst is this many times as fast as all other renames of the run together.
 const SUSPECT_SPEEDUP: u64 = 10;
-/// A livelock has at least this many renames without a request, and so many for each acknowledged write.
-const ENDLESS_RENAMES_MIN: u64 = 1_000;
-const ENDLESS_RENAMES_PER_WRITE: u64 = 2;
 
-/// The renames of a node since a moment of the load.
+/// How much of one kind of work makes a livelock.
+struct Threshold {
+    /// A rate that timers seldom reach.
+    per_period: u64,
+    total_min: u64,
+    total_per_write: u64,
+}
+
+impl Threshold {
+    fn is_reached(&self, total: u64, write_count: u64) -> bool {
+        total >= self.total_min.max(self.total_per_write * write_count)
+    }
+}
+
+const RENAMES: Threshold = Threshold { per_period: 10, total_min: 1_000, total_per_write: 2 };
+const MESSAGES: Threshold = Threshold { per_period: 250, total_min: 20_000, total_per_write: 20 };
+
+/// The renames of a node since some moment.
 #[derive(Clone, Copy, Default)]
 struct Burst {
     started_ns: u64,
@@ -46,8 +61,8 @@ impl RenameBursts {
         self.write_count += 1;
     }
 
-    /// Takes the number of renames of each node so far. Returns whether one is suspect.
-    pub fn update(&mut self, now_ns: u64, counts: &[u64]) -> bool {
+    /// Takes the number of renames of each node so far, and returns the suspect.
+    fn update(&mut self, now_ns: u64, counts: &[u64]) -> Option<usize> {
         self.nodes.resize(counts.len(), Burst::default());
         let total: u64 = counts.iter().sum();
         for (node, (burst, count)) in self.nodes.iter_mut().zip(counts).enumerate() {
@@ -60,47 +75,68 @@ impl RenameBursts {
             let is_rare_in_time = u128::from(SUSPECT_SPEEDUP * other_count)
                 * u128::from(elapsed_ns)
                 < u128::from(length) * u128::from(now_ns);
-            if length * nanos(PERIOD) < RENAMES_PER_PERIOD_MIN * elapsed_ns {
+            if length * nanos(PERIOD) < BURST_RENAMES_PER_PERIOD * elapsed_ns {
                 *burst = Burst {
                     started_ns: now_ns,
                     earlier_rename_count: *count,
                     earlier_write_count: self.write_count,
                 };
             } else if length >= SUSPECT_RENAMES && is_rare_for_writes && is_rare_in_time {
-                self.suspect.get_or_insert(node);
+                self.suspect = Some(node);
             }
         }
-        self.suspect.is_some()
+        self.suspect
+    }
+
+    /// The suspect has stopped, so its renames were ordinary ones.
+    fn acquit(&mut self, node: usize, now_ns: u64, count: u64) {
+        self.suspect = None;
+        self.nodes[node] = Burst {
+            started_ns: now_ns,
+            earlier_rename_count: count,
+            earlier_write_count: self.write_count,
+        };
     }
 }
 
 impl WirePutLoad {
+    /// The node that may be in a livelock, in a load that may end early.
+    pub(super) fn livelock_suspect(&self, client: &Client) -> Option<usize> {
+        let now_ns = client.host.virtual_time_ns().filter(|_| self.params.ends_after > 0)?;
+        let counts = Vec::from_iter(client.node_activity().iter().map(|it| it.rename_count));
+        lock(&self.rename_bursts).update(now_ns, &counts)
+    }
+
     /// Sends nothing until the suspect, if there is one, has stopped or has proven to be in a livelock.
     pub(super) async fn await_end_of_burst(&self, client: &Client) {
-        let Some(node) = lock(&self.rename_bursts).suspect else { return };
+        let Some(node) = self.livelock_suspect(client) else { return };
         let write_count = lock(&self.rename_bursts).write_count;
-        let limit = ENDLESS_RENAMES_MIN.max(write_count * ENDLESS_RENAMES_PER_WRITE);
-        let mut waited = Duration::ZERO;
-        let mut renamed = 0;
-        while renamed < limit {
-            let before = client.rename_counts()[node];
+        let first = client.node_activity()[node];
+        let mut last = first;
+        for period_count in 1.. {
             client.host.clock().sleep(PERIOD).await;
-            let added = client.rename_counts()[node] - before;
-            if added < RENAMES_PER_PERIOD_MIN {
-                return;
+            let before = std::mem::replace(&mut last, client.node_activity()[node]);
+            let NodeActivity { rename_count, message_count } = last.since(before);
+            let is_fast =
+                rename_count >= RENAMES.per_period || message_count >= MESSAGES.per_period;
+            if rename_count == 0 || !is_fast {
+                let now_ns =
+                    client.host.virtual_time_ns().expect("the suspect was found at a time");
+                return lock(&self.rename_bursts).acquit(node, now_ns, last.rename_count);
             }
-            waited += PERIOD;
-            renamed += added;
-        }
-        let why = format!(
-            "{} is in a livelock; after the heal, it has renamed {renamed} files in {} although no \
-             client sent a request. The whole load had {write_count} acknowledged writes",
-            client.members.all[node].name,
-            show_duration(waited),
-        );
-        // Every client has seen the same.
-        if lock(&self.rename_bursts).suspect.take().is_some() {
-            client.host.emit(ServiceEvent::Livelock { node: node as u64, why });
+            let NodeActivity { rename_count, message_count } = last.since(first);
+            if RENAMES.is_reached(rename_count, write_count)
+                || MESSAGES.is_reached(message_count, write_count)
+            {
+                let why = format!(
+                    "{} is in a livelock; after the heal, while the clients waited for {}, it renamed \
+                     {rename_count} files and received {message_count} messages. The whole load had \
+                     {write_count} acknowledged writes",
+                    client.members.all[node].name,
+                    show_duration(PERIOD * period_count),
+                );
+                return client.host.emit(ServiceEvent::Livelock { node: node as u64, why });
+            }
         }
     }
 }
@@ -112,13 +148,14 @@ fn a_burst_is_suspect_only_where_renames_are_rare() {
         let mut bursts = RenameBursts::default();
         for write in 1..=200 {
             bursts.on_acknowledged_write();
-            assert!(!bursts.update(write * 10_000_000, &[write * earlier_renames / 200, 0]));
+            let counts = [write * earlier_renames / 200, 0];
+            assert_eq!(bursts.update(write * 10_000_000, &counts), None);
         }
         let at_ns = |rename| 2_000_000_000 + rename * pause_ms * 1_000_000;
-        (1..=30).any(|rename| bursts.update(at_ns(rename), &[earlier_renames, rename]))
+        (1..=30).any(|rename| bursts.update(at_ns(rename), &[earlier_renames, rename]) == Some(1))
     };
     assert!(is_suspect(5, 5));
     assert!(!is_suspect(200, 0), "a file for each key");
     assert!(!is_suspect(80, 20), "a timer that has moved to a new leader");
-    assert!(!is_suspect(0, 100), "a slow timer");
+    assert!(!is_suspect(0, 200), "a slow timer");
 }

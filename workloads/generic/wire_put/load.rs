@@ -161,9 +161,9 @@ impl<'a> ClientLoad<'a> {
         }
         if self.mix.stuck_after.is_some() {
             suspects.excuse(self.now_ns(), |host| client.is_node_impaired(host));
-            if lock(&load.rename_bursts).update(self.now_ns(), &client.rename_counts()) {
-                client.end_load_phase();
-            }
+        }
+        if load.livelock_suspect(client).is_some() && self.mix.stuck_after.is_some() {
+            client.end_load_phase();
         }
         if !outcome.is_success() {
             return;

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 use std::collections::BTreeMap;
 
-use super::{History, violation_from_finding};
+use super::History;
 use crate::check::{CheckView, Conclusion, EventFilter, PropertyKind};
 use crate::event::KernelEvent;
 use crate::evidence::CheckEvidence;
@@ -68,15 +68,7 @@ impl History {
             }
         }
         for (check, finding, kind, expected) in findings {
-            let timed_out_at = kind.as_ref().and_then(|kind| kind.timed_out_at_ns);
-            let at_ns = timed_out_at.unwrap_or(world.now());
-            let violation = violation_from_finding(world, check, at_ns, finding);
-            if timed_out_at.is_some() {
-                self.has_timed_out |= !expected;
-                self.push_violation(violation, kind);
-            } else {
-                self.add_violation(violation, kind, expected);
-            }
+            self.add_finding(world, check, finding, kind, expected);
         }
         undecided
     }

@@ -190,7 +190,7 @@ impl Env {
 
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
     pub fn notify_disk_triggers(&mut self, event: DiskEvent, host: usize) {
-        self.hosts[host].rename_count += u64::from(event == DiskEvent::Renamed);
+        self.hosts[host].activity.rename_count += u64::from(event == DiskEvent::Renamed);
         let from = self.now() + event.trigger_offset_ns();
         self.faults.disk_triggers.record_event(event, host, from);
         for (plan_entry, after) in self.faults.disk_triggers.fire_matching(event, host) {

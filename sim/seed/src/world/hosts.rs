@@ -176,8 +176,8 @@ pub(crate) struct Host {
     boot_ended_by_power_loss: u32,
     /// The node settings that faults have overridden.
     setting_overrides: BTreeMap<String, String>,
-    /// The renames of all its boots.
-    pub rename_count: u64,
+    /// The work of all its boots.
+    pub activity: crate::internal::NodeActivity,
 }
 
 impl Host {

@@ -99,6 +99,8 @@ impl Check for ReturnsOk {
         match observed.get() {
             Some(TestEvent::ScriptPassed) => self.script_count += 1,
             Some(TestEvent::ScriptFailed { why }) => {
+                // The violation must not take the kind of an earlier failure.
+                self.failure = None;
                 return Err(Finding::on_host(observed.host, format!("the script failed: {why}")));
             }
             Some(TestEvent::ReadBackFailed { why }) => {

@@ -80,6 +80,7 @@ impl Network {
                 }
             }
             Packet::Message(_, body, _) => {
+                env.hosts[e.host].activity.message_count += 1;
                 if let Some(guess) = &mut env.leader_guess
                     && guess.on_arrival(now, e.peer_host, e.host)
                 {
