@@ -91,9 +91,9 @@ fn manual_leads_from_storm_to_a_use_after_free() {
     gdb.assert(0, &["Breakpoint 1, expire", "<history>", "received signal SIGSEGV"]);
     assert_source_lines_of(session, &gdb);
 
-    // Only the storm's two faults that cut the hosts off from each other provoke the bug.
+    // Only the storm's faults that cut the hosts off from each other provoke the bug.
     let scenario = fs::read_to_string(project.directory.join("heartbeat.toml")).unwrap();
-    let cuts = ["\"network_partition\"", "\"link_half_open\""];
+    let cuts = ["\"network_partition\"", "\"link_half_open\"", "\"link_holds\""];
     let mut tables: Vec<&str> = scenario.split("\n\n").collect();
     tables.retain(|table| !cuts.iter().any(|kind| table.contains(kind)));
     project.write("heartbeat.toml", &tables.join("\n\n"));

@@ -73,18 +73,18 @@ const WITHOUT_REPLAYS: &str = "--format json";
 fn every_service_that_stays_broken_fails_a_storm_in_some_seed() {
     let dir = project("broken");
     let one_host = [
-        ("leaked_pool", "replies with a server error"),
+        ("leaked_pool", "replies `HTTP 50"),
         ("lock_not_released", "in futex() since"),
-        ("breaker_never_closes", "replies with a server error"),
-        ("lease_on_wall_clock", "replies with a server error"),
+        ("breaker_never_closes", "replies `HTTP 50"),
+        ("lease_on_wall_clock", "replies `HTTP 50"),
         ("stale_lock_file", "in clock_nanosleep() since"),
         ("stale_pid_file", "n1 has no process"),
-        ("read_only_after_crash", "replies with a server error"),
-        ("stays_draining", "replies with a server error"),
+        ("read_only_after_crash", "replies `HTTP 50"),
+        ("stays_draining", "replies `HTTP 50"),
     ];
     let two_hosts = [
         ("call_without_timeout", "in read(TCP peer n2:9000) since"),
-        ("never_reconnects", "replies with a server error"),
+        ("never_reconnects", "replies `HTTP 50"),
         ("never_rejoins", "n2 service[] in pause() since"),
     ];
     let one_host = one_host.map(|(mode, phrase)| (1, mode.to_string(), phrase));

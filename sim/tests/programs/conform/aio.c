@@ -234,7 +234,7 @@ static void *wait_for_event(void *unused) {
 
 static void lifetime(char *program) {
     if (fork() == 0) {
-        show("child's ring", ((struct ring *)context)->header_length);
+        // Whether the child can still read the ring depends on the version of Linux.
         show("child", reap(0, 8, NULL));
         context = 0;
         syscall(SYS_io_setup, 1, &context);
