@@ -26,6 +26,8 @@ const FAILOVERS_PER_SETTLE: u32 = 20;
 
 pub(super) struct Pace {
     pub faults: FaultTimes,
+    /// How much longer the load is than the one that the storm was given.
+    added_load: Duration,
     is_failover_measured: bool,
     ends_after_requests: bool,
 }
@@ -39,19 +41,20 @@ pub(super) enum LoadLength {
 }
 
 impl Pace {
-    pub fn new(load: Duration, length: LoadLength, failover: Option<Duration>) -> Pace {
+    pub fn new(given: Duration, length: LoadLength, failover: Option<Duration>) -> Pace {
         let length = if failover.is_some() { length } else { LoadLength::Fixed };
         let time = failover.unwrap_or(USUAL_FAILOVER);
         let load = match length {
-            LoadLength::Fixed => load,
-            LoadLength::FollowsFailover => load.max(time * FAILOVERS_PER_TYPICAL_LOAD),
-            LoadLength::FollowsRequests => load.max(time * FAILOVERS_PER_LOAD),
+            LoadLength::Fixed => given,
+            LoadLength::FollowsFailover => given.max(time * FAILOVERS_PER_TYPICAL_LOAD),
+            LoadLength::FollowsRequests => given.max(time * FAILOVERS_PER_LOAD),
         };
         Pace {
             faults: FaultTimes {
                 load: CLIENT_START_DELAY..CLIENT_START_DELAY + load,
                 failover: time,
             },
+            added_load: load - given,
             is_failover_measured: failover.is_some(),
             ends_after_requests: length == LoadLength::FollowsRequests,
         }
@@ -67,8 +70,9 @@ impl Pace {
         self.faults.load.end - self.faults.load.start
     }
 
+    /// A backoff that doubles, as TCP's do, can become as long as the faults have lasted.
     pub fn settle(&self) -> Duration {
-        USUAL_SETTLE.max(self.faults.failover * FAILOVERS_PER_SETTLE)
+        USUAL_SETTLE.max(self.faults.failover * FAILOVERS_PER_SETTLE) + self.added_load
     }
 
     /// The keys of `wire_put`. A short load that the user has chosen keeps its number of requests.
@@ -102,4 +106,11 @@ impl Pace {
             show_duration(self.faults.failover)
         )
     }
+}
+
+#[test]
+fn a_longer_load_gets_time_for_its_backoffs() {
+    let settle = |length| Pace::new(USUAL_LOAD, length, Some(Duration::from_secs(1))).settle();
+    assert_eq!(settle(LoadLength::Fixed), USUAL_SETTLE);
+    assert_eq!(settle(LoadLength::FollowsRequests), Duration::from_secs(79));
 }
