@@ -125,7 +125,7 @@ impl StormConfig {
         })
     }
 
-    /// The failover time is one sample, which another build may round the other way. A comparison needs
+    /// The failover time is measured, and another build may round it the other way. A comparison needs
     /// the baseline's load and faults, so this takes a neighbouring time if that gives them.
     fn adopt_pace_of(
         &mut self,

@@ -15,6 +15,8 @@ use crate::session::Session;
 
 /// The time from the first acknowledgement to the fault, in which the guess of the leader settles.
 const FAULT_DELAY_NS: u64 = 500_000_000;
+/// A split vote doubles a failover, and would double the cost of every run. The shortest one counts.
+const FAILOVER_SAMPLES_MAX: u64 = 3;
 
 /// How fast a service is. The times are coarse, so that a small change of the code seldom changes the
 /// scenario.
@@ -52,7 +54,7 @@ fn leader_failure() -> PlannedFault {
     }
 }
 
-/// Runs a storm's scenario once. Its failures are left to the storm itself.
+/// Runs a storm's scenario. Its failures are left to the storm itself.
 pub(super) fn measure(
     session: &Session,
     scenario: &str,
@@ -64,16 +66,24 @@ pub(super) fn measure(
         [("duration", "60s"), ("workload.0.think", "500ms..1s"), ("workload.0.delay", "0s")];
     let slow_load = slow_load.map(|(key, value)| (key.into(), value.into()));
     let scenario = session.load_scenario(scenario, &[user_settings, &slow_load].concat())?;
-    let options = Options {
+    let probe = Arc::new(as_timing_probe(&scenario));
+    let options = |seed| Options {
         plan: Some(Plan {
             drawn: Vec::from_iter(is_cluster.then(leader_failure)),
             ..Plan::default()
         }),
         mute: scenario.checks.iter().map(|check| check.word.clone()).collect(),
-        ..Options::seed(0)
+        ..Options::seed(seed)
     };
-    let run = run_seed_with_evidence(session, &Arc::new(as_timing_probe(&scenario)), &options, "")?;
-    Ok(run.service_times.into())
+    let sample = |seed| -> Result<ServiceTiming, Error> {
+        Ok(run_seed_with_evidence(session, &probe, &options(seed), "")?.service_times.into())
+    };
+    let mut timing = sample(0)?;
+    for seed in 1..FAILOVER_SAMPLES_MAX {
+        let Some(shortest) = timing.failover.filter(|it| *it > USUAL_FAILOVER) else { break };
+        timing.failover = Some(sample(seed)?.failover.map_or(shortest, |it| it.min(shortest)));
+    }
+    Ok(timing)
 }
 
 #[test]
