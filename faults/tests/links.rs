@@ -360,6 +360,26 @@ fn slow_reader_delays_messages_and_eventually_reads_all() {
     assert!(copies_by_message(&received).values().all(|c| c.len() == 1));
 }
 
+#[test]
+fn a_held_stream_stays_in_order_under_other_faults() {
+    let line = |kind, when_ms, lasts_ms| {
+        bench::fault_toml(kind, &format!("on=n1 when={when_ms}ms lasts={lasts_ms}ms"))
+    };
+    for kind in ["link_half_open", "network_partition", "link_flaps"] {
+        for (when_ms, lasts_ms) in [(20, 60), (80, 40), (100, 100), (20, 200)] {
+            let faults = line("link_holds", 50, 100) + &line(kind, when_ms, lasts_ms);
+            let (received, _) = run_traffic(STREAM_PATTERN, 3, &faults, 1);
+            let mut next = BTreeMap::new();
+            for message in &received {
+                let expected = next.entry((message.to, message.receiver_connection)).or_insert(0);
+                assert_eq!(message.sequence, *expected, "{kind} at {when_ms} ms");
+                *expected += 1;
+            }
+            assert!(received.iter().any(|it| it.from == 1 && it.sent_us > 100_000));
+        }
+    }
+}
+
 /// After two nested or partly overlapping faults of one kind have ended, the network is back to
 /// normal.
 #[test]

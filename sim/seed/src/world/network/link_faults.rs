@@ -6,7 +6,7 @@
 //! - A connection that a middlebox has *forgotten* carries nothing, but a new connection between
 //!   the same hosts works.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use host::DeliveryMode;
 use host::unit::Ratio;
@@ -77,6 +77,8 @@ impl Network {
         if !self.is_reachable(env, route) {
             return self.requeue_for_retransmit(env, all);
         }
+        // What waits for a retransmission was sent after the held packets, which may be dropped too.
+        let mut later_packets = BTreeMap::new();
         for parked in all {
             match parked {
                 ParkedPacket::Packet(end, packet)
@@ -84,7 +86,11 @@ impl Network {
                 {
                     self.transmit_datagram(env, end, packet);
                 }
-                ParkedPacket::Packet(end, packet) => self.transmit_stream_packet(env, end, packet),
+                ParkedPacket::Packet(end, packet) => {
+                    let queue = &mut self.endpoints[end].retransmit_queue;
+                    later_packets.entry(end).or_insert_with(|| std::mem::take(queue));
+                    self.transmit_in_order(env, end, packet);
+                }
                 ParkedPacket::Reset(end) => {
                     self.send_control_packet(
                         env,
@@ -93,6 +99,9 @@ impl Network {
                     );
                 }
             }
+        }
+        for (end, packets) in later_packets {
+            self.endpoints[end].retransmit_queue.extend(packets);
         }
     }
 
