@@ -2,8 +2,9 @@
 //! rejects the next entry, and gets the snapshot again. It may still forward its clients' requests, and
 //! the next snapshot or fault repairs it, so no request shows this.
 //!
-//! The sign is a burst of renames in a cluster that seldom renames. That only makes the clients stop. The
-//! verdict needs more work, without any request, than the whole load could have left to do.
+//! The sign is a burst of renames in a cluster that seldom renames. The clients then pause, and end
+//! their load if it continues. The verdict needs more work, without any request, than the whole load
+//! could have left to do.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use crate::common::mutex::lock;
 const PERIOD: Duration = Duration::from_millis(250);
 /// A burst has at least this many renames in a period, on average.
 const BURST_RENAMES_PER_PERIOD: u64 = 2;
-/// A burst of this length is suspect. The start of a server may rename a dozen files.
-const SUSPECT_RENAMES: u64 = 24;
+/// A burst of this length is suspect.
+const SUSPECT_RENAMES: u64 = 8;
 /// Such a burst is this many times as fast as all other renames of the run together.
 const SUSPECT_SPEEDUP: u64 = 10;
 
@@ -45,7 +46,6 @@ const MESSAGES: Threshold = Threshold { per_period: 250, total_min: 20_000, tota
 struct Burst {
     started_ns: u64,
     earlier_rename_count: u64,
-    earlier_write_count: u64,
 }
 
 /// The latest burst of each node. All times are virtual.
@@ -69,19 +69,12 @@ impl RenameBursts {
             let length = count - burst.earlier_rename_count;
             let elapsed_ns = now_ns - burst.started_ns;
             let other_count = total - length;
-            // A store with a file for each key has bursts under load, and when a replica catches up.
-            let is_rare_for_writes = 2 * other_count + SUSPECT_RENAMES < burst.earlier_write_count;
-            // A server that renames on a timer has always done so.
-            let is_rare_in_time = u128::from(SUSPECT_SPEEDUP * other_count)
-                * u128::from(elapsed_ns)
+            // A server with a timer, or with a file for each key, has always renamed at about this rate.
+            let is_unusual = u128::from(SUSPECT_SPEEDUP * other_count) * u128::from(elapsed_ns)
                 < u128::from(length) * u128::from(now_ns);
             if length * nanos(PERIOD) < BURST_RENAMES_PER_PERIOD * elapsed_ns {
-                *burst = Burst {
-                    started_ns: now_ns,
-                    earlier_rename_count: *count,
-                    earlier_write_count: self.write_count,
-                };
-            } else if length >= SUSPECT_RENAMES && is_rare_for_writes && is_rare_in_time {
+                *burst = Burst { started_ns: now_ns, earlier_rename_count: *count };
+            } else if length >= SUSPECT_RENAMES && is_unusual {
                 self.suspect = Some(node);
             }
         }
@@ -91,20 +84,40 @@ impl RenameBursts {
     /// The suspect has stopped, so its renames were ordinary ones.
     fn acquit(&mut self, node: usize, now_ns: u64, count: u64) {
         self.suspect = None;
-        self.nodes[node] = Burst {
-            started_ns: now_ns,
-            earlier_rename_count: count,
-            earlier_write_count: self.write_count,
-        };
+        self.nodes[node] = Burst { started_ns: now_ns, earlier_rename_count: count };
     }
 }
 
 impl WirePutLoad {
     /// The node that may be in a livelock, in a load that may end early.
-    pub(super) fn livelock_suspect(&self, client: &Client) -> Option<usize> {
+    fn livelock_suspect(&self, client: &Client) -> Option<usize> {
         let now_ns = client.host.virtual_time_ns().filter(|_| self.params.ends_after > 0)?;
         let counts = Vec::from_iter(client.node_activity().iter().map(|it| it.rename_count));
         lock(&self.rename_bursts).update(now_ns, &counts)
+    }
+
+    /// Waits for one period. A node that does little in it is no longer suspect.
+    async fn stays_busy(&self, client: &Client, node: usize) -> bool {
+        let before = client.node_activity()[node];
+        client.host.clock().sleep(PERIOD).await;
+        let after = client.node_activity()[node];
+        let NodeActivity { rename_count, message_count } = after.since(before);
+        let is_fast = rename_count >= RENAMES.per_period || message_count >= MESSAGES.per_period;
+        let is_busy = rename_count > 0 && is_fast;
+        if !is_busy {
+            let now_ns = client.host.virtual_time_ns().expect("the suspect was found at a time");
+            lock(&self.rename_bursts).acquit(node, now_ns, after.rename_count);
+        }
+        is_busy
+    }
+
+    /// Called before each request of the load.
+    pub(super) async fn pause_for_burst(&self, client: &Client) {
+        if let Some(node) = self.livelock_suspect(client)
+            && self.stays_busy(client, node).await
+        {
+            client.end_load_phase();
+        }
     }
 
     /// Sends nothing until the suspect, if there is one, has stopped or has proven to be in a livelock.
@@ -112,19 +125,11 @@ impl WirePutLoad {
         let Some(node) = self.livelock_suspect(client) else { return };
         let write_count = lock(&self.rename_bursts).write_count;
         let first = client.node_activity()[node];
-        let mut last = first;
-        for period_count in 1.. {
-            client.host.clock().sleep(PERIOD).await;
-            let before = std::mem::replace(&mut last, client.node_activity()[node]);
-            let NodeActivity { rename_count, message_count } = last.since(before);
-            let is_fast =
-                rename_count >= RENAMES.per_period || message_count >= MESSAGES.per_period;
-            if rename_count == 0 || !is_fast {
-                let now_ns =
-                    client.host.virtual_time_ns().expect("the suspect was found at a time");
-                return lock(&self.rename_bursts).acquit(node, now_ns, last.rename_count);
-            }
-            let NodeActivity { rename_count, message_count } = last.since(first);
+        let mut waited = Duration::ZERO;
+        while self.stays_busy(client, node).await {
+            waited += PERIOD;
+            let NodeActivity { rename_count, message_count } =
+                client.node_activity()[node].since(first);
             if RENAMES.is_reached(rename_count, write_count)
                 || MESSAGES.is_reached(message_count, write_count)
             {
@@ -133,7 +138,7 @@ impl WirePutLoad {
                      {rename_count} files and received {message_count} messages. The whole load had \
                      {write_count} acknowledged writes",
                     client.members.all[node].name,
-                    show_duration(PERIOD * period_count),
+                    show_duration(waited),
                 );
                 return client.host.emit(ServiceEvent::Livelock { node: node as u64, why });
             }
@@ -143,19 +148,16 @@ impl WirePutLoad {
 
 #[test]
 fn a_burst_is_suspect_only_where_renames_are_rare() {
-    // n1 renames in 2 s with 200 writes. Then n2 renames 30 files.
+    // n1 has renamed some files in 2 s. Then n2 renames 30.
     let is_suspect = |earlier_renames: u64, pause_ms: u64| {
-        let mut bursts = RenameBursts::default();
-        for write in 1..=200 {
-            bursts.on_acknowledged_write();
-            let counts = [write * earlier_renames / 200, 0];
-            assert_eq!(bursts.update(write * 10_000_000, &counts), None);
-        }
+        let nodes = vec![Burst { started_ns: 0, earlier_rename_count: earlier_renames }; 2];
+        let mut bursts = RenameBursts { nodes, ..RenameBursts::default() };
+        bursts.acquit(1, 2_000_000_000, 0);
         let at_ns = |rename| 2_000_000_000 + rename * pause_ms * 1_000_000;
         (1..=30).any(|rename| bursts.update(at_ns(rename), &[earlier_renames, rename]) == Some(1))
     };
     assert!(is_suspect(5, 5));
-    assert!(!is_suspect(200, 0), "a file for each key");
+    assert!(!is_suspect(200, 2), "a file for each key");
     assert!(!is_suspect(80, 20), "a timer that has moved to a new leader");
     assert!(!is_suspect(0, 200), "a slow timer");
 }

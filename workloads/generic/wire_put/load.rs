@@ -125,6 +125,7 @@ impl<'a> ClientLoad<'a> {
             if client.is_soaking() && writer > 0 {
                 break;
             }
+            load.pause_for_burst(client).await;
             let mut rng = client.host.rng("load", op);
             let mix = if client.is_soaking() { &soak_mix } else { &self.mix };
             let step = script.next(mix, self.elapsed(), &mut rng);
@@ -161,9 +162,6 @@ impl<'a> ClientLoad<'a> {
         }
         if self.mix.stuck_after.is_some() {
             suspects.excuse(self.now_ns(), |host| client.is_node_impaired(host));
-        }
-        if load.livelock_suspect(client).is_some() && self.mix.stuck_after.is_some() {
-            client.end_load_phase();
         }
         if !outcome.is_success() {
             return;
@@ -264,6 +262,7 @@ impl<'a> ClientLoad<'a> {
             let is_gap = self.mix.gap.contains(&self.elapsed());
             let speedup = if is_gap { GAP_READ_SPEEDUP } else { 1 };
             client.host.clock().sleep(sample_duration(pause, &mut rng) / speedup).await;
+            load.pause_for_burst(client).await;
             if client.is_soaking() || self.active_writer_count.load(Ordering::Relaxed) == 0 {
                 return;
             }
