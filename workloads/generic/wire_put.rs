@@ -67,7 +67,7 @@ host::settings! {
         /// The number of successful requests, reads included, after which the load phase ends. With 0
         /// there is no limit. With `swarm`, a seed with a light load thus lasts longer, and meets more
         /// faults, than one with a heavy load. Most seeds also end it when one host has stopped serving
-        /// for no visible reason, or seems to be in a livelock, before the next fault can repair it.
+        /// for no visible reason, or seems to be in an endless loop, before the next fault can repair it.
         ends_after: u64 = "0", "0..100000000";
         /// The number of keys that each client overwrites. With 0, each put goes to a new key.
         keys: u64 = "10", "0..1000000";
@@ -92,6 +92,9 @@ host::settings! {
         /// With `service_recovers`: whether the hosts are replicas, which must agree after the heal. One
         /// that does not gets a warning. With `spread`, it fails the run if new writes do not repair it.
         compare: bool = "off";
+        /// With `service_recovers`: whether a host fails the run if it keeps renaming files at a high rate
+        /// after the heal, although no request is sent.
+        finds_loops: bool = "off";
         /// Whether each seed varies the load. `keys`, `shared`, `in_flight`, `deletes`, `value_size`
         /// and `within` are then upper limits, and seeds add keys that are written only once, bursts,
         /// idle gaps, and clients that send at the same moments. With `in_flight` above 1, they also
@@ -184,7 +187,7 @@ struct ClientState {
     /// The key of its last acknowledged write, and what a read of it then returns.
     last_write: Option<(String, Option<String>)>,
     /// What its inspection has found, until new writes have been tried.
-    divergence: Option<Divergence>,
+    divergences: Vec<Divergence>,
 }
 
 impl WirePutLoad {
@@ -238,7 +241,7 @@ impl WorkloadRun for WirePutLoad {
     fn probe_service(self: Arc<Self>, client: Client, stage: ProbeStage) -> ClientFuture {
         Box::pin(async move {
             let params = &self.params;
-            if let Some(divergence) = self.with_state(&client, |state| state.divergence.take()) {
+            for divergence in self.with_state(&client, |it| std::mem::take(&mut it.divergences)) {
                 divergence.judge(params, &client).await;
             }
             let mut interrupted_keys = self.with_state(&client, |state| {

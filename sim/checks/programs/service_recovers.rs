@@ -18,7 +18,7 @@ use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};
 use seed::internal::format_seconds;
 use seed::internal::{
-    ControlResult, ControlRun, FirstStart, ProbeFailure, ServerReaction, ServiceEvent,
+    ControlResult, ControlRun, ENDLESS_LOOP, FirstStart, ProbeFailure, ServerReaction, ServiceEvent,
 };
 use seed::registry::CheckDefinition;
 
@@ -233,7 +233,7 @@ impl Check for ServiceRecovers {
             }
             Some(ServiceEvent::Livelock { node, why }) => {
                 let finding = Finding::on_host(*node as usize, why.clone());
-                let kind = ViolationKind::new("livelock").timed_out_at(observed.at);
+                let kind = ViolationKind::new(ENDLESS_LOOP).timed_out_at(observed.at);
                 self.stuck_replica = Some((finding.clone(), kind));
                 // Each further second of a livelock costs seconds of CPU time.
                 return Err(finding);

@@ -476,7 +476,6 @@ impl History {
         });
     }
 
-    /// Records a violation of a safety property.
     /// A finding whose kind has timed out is a failure of liveness.
     fn add_finding(
         &mut self,
@@ -497,6 +496,7 @@ impl History {
         }
     }
 
+    /// Records a violation of a safety property.
     fn add_violation(&mut self, violation: Violation, kind: Option<ViolationKind>, expected: bool) {
         if !expected {
             self.first_unexpected_violation.get_or_insert(self.violations.len());

@@ -85,6 +85,9 @@ pub enum ServerReaction {
     Unanswered,
 }
 
+/// The code of the violation that [`ServiceEvent::Livelock`] causes.
+pub const ENDLESS_LOOP: &str = "endless_loop";
+
 /// Counts of a node's work.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeActivity {
@@ -212,7 +215,7 @@ host::events! {
             why: String,
         } => Story, "{why}";
         /// A node repeats the same work without end, although no client sends a request.
-        Livelock = "livelock" {
+        Livelock = "endless_loop" {
             /// Its index.
             node: u64,
             /// What it does.

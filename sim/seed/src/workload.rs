@@ -282,6 +282,13 @@ impl Client {
         hosts.node_indices().map(|node| hosts[node].activity).collect()
     }
 
+    /// The number of files on a node's disk.
+    #[doc(hidden)]
+    pub fn node_file_count(&self, node: usize) -> u64 {
+        let world = self.run_handle.try_world();
+        world.map_or(0, |world| world.storage.disk(node).file_count_with_prefix("") as u64)
+    }
+
     /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.
     #[doc(hidden)]
     pub fn requires_fresh_reads(&self) -> bool {

@@ -103,11 +103,21 @@ fn a_replica_that_takes_new_writes_must_also_get_those_that_it_has_missed() {
 #[test]
 fn a_host_that_renames_without_end_fails_and_one_that_finishes_passes() {
     let dir = project("livelock", &STORE);
-    let workload = "swarm = true\nends_after = 2000";
-    let options = "--seeds 1..2 --set duration=3s";
-    dir.sweep_store("livelocks", workload, "", options)
-        .assert_exit_and_phrases(2, &["n2 is in a livelock"]);
-    dir.sweep_store("rewrites_files", workload, "", options).assert_exit_and_phrases(0, &["PASS"]);
+    let crash = "[[fault]]\nkind = 'crash'\non = 'n2'\nwhen = '500ms'\nlasts = '10ms'\n";
+    dir.sweep_store("livelocks", "finds_loops = true", crash, "")
+        .assert_exit_and_phrases(2, &["n2 is in an endless loop"]);
+    dir.sweep_store("has_large_snapshots", "finds_loops = true", crash, "")
+        .assert_exit_and_phrases(0, &["PASS"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_storm_looks_for_loops_unless_a_host_renames_on_a_timer() {
+    let dir = project("timer", &STORE);
+    dir.storm_store("livelocks n2 n3", "--hosts 3 --seeds 0..10")
+        .assert_exit_and_phrases(2, &["n2 is in an endless loop"]);
+    dir.storm_store("renames_on_timer n2 n3", "--hosts 3 --seeds 0..3")
+        .assert_exit_and_phrases(0, &["left out: the search for endless loops"]);
 }
 
 #[test]

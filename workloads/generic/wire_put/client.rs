@@ -60,6 +60,11 @@ impl SendOutcome {
             || ["notleader", "notmaster", "notprimary"].iter().any(|it| letters.contains(it))
     }
 
+    /// Whether the host says that it takes no writes at all.
+    pub fn is_read_only(&self) -> bool {
+        self.is_rejected_with(&["READONLY", "403", "405"])
+    }
+
     /// Whether a working host may have rejected a write because it is not the primary.
     pub fn may_be_from_replica(&self) -> bool {
         const FAILURES: [&str; 9] = [

@@ -66,7 +66,7 @@ impl Trial<'_> {
         // If no host takes a write, the new clients report that.
         if let Some(stuck) = self.write_markers(&divergence.hosts, wait).await?.first() {
             return Some(format!(
-                "New writes did not reach {stuck} within {}",
+                "New writes did not reach {stuck} within {} (`settle` allows more time)",
                 show_duration(wait)
             ));
         }
@@ -138,14 +138,18 @@ impl Trial<'_> {
         for key in &divergence.keys {
             let deadline = clock.now() + wait;
             let mut pause = RETRY_PAUSE;
+            // Hosts that never answer prove nothing here.
+            let mut differs = false;
             loop {
                 let values = self.read(first, key).await.zip(self.read(second, key).await);
-                match values {
-                    Some((one, other)) if one == other => break,
-                    // A host that does not answer proves nothing here.
-                    _ if clock.now() >= deadline => return values.map(|_| key),
-                    _ => clock.sleep(pause).await,
+                if values.as_ref().is_some_and(|(one, other)| one == other) {
+                    break;
                 }
+                differs |= values.is_some();
+                if clock.now() >= deadline {
+                    return differs.then_some(key);
+                }
+                clock.sleep(pause).await;
                 pause = (2 * pause).min(wait / 8);
             }
         }

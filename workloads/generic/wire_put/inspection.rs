@@ -101,8 +101,8 @@ impl WirePutLoad {
         if inspection.report_missing_service() || !params.compare {
             return;
         }
-        let divergence = inspection.await_agreement().await;
-        self.with_state(client, |state| state.divergence = divergence);
+        let divergences = inspection.await_agreement().await;
+        self.with_state(client, |state| state.divergences = divergences);
     }
 }
 
@@ -204,18 +204,21 @@ impl Inspection<'_> {
 
     /// Reads the differing keys again until the hosts agree. A write whose outcome was unknown may
     /// have taken effect in between, and a replica may be catching up.
-    async fn await_agreement(&mut self) -> Option<Divergence> {
+    async fn await_agreement(&mut self) -> Vec<Divergence> {
         let mut deadline = self.now() + self.timeout();
         let mut pause = Duration::ZERO;
         let mut fewest = usize::MAX;
         loop {
             let differences = self.differences();
-            let (key, hosts) = differences.first()?;
-            if differences.len() < fewest {
+            if differences.is_empty() {
+                return Vec::new();
+            } else if differences.len() < fewest {
                 fewest = differences.len();
                 deadline = self.now() + self.timeout();
             } else if self.now() >= deadline {
-                return Some(self.describe(key, *hosts));
+                // One replica may only be behind, while another is wrong for good.
+                let pairs = (1..self.replicas.len()).flat_map(|b| (0..b).map(move |a| [a, b]));
+                return pairs.filter_map(|hosts| self.divergence(hosts)).collect();
             }
             // One key shows whether it is worth reading the others.
             let is_catching_up = pause.is_zero();
@@ -237,12 +240,13 @@ impl Inspection<'_> {
         }
     }
 
-    fn describe(&self, key: &str, hosts: [usize; 2]) -> Divergence {
+    fn divergence(&self, hosts: [usize; 2]) -> Option<Divergence> {
         let replicas = hosts.map(|index| &self.replicas[index]);
         let differing = replicas[0].values.iter().filter(|(key, value)| {
             replicas[1].values.get(*key).is_some_and(|other| other != *value)
         });
         let keys: Vec<String> = differing.map(|(key, _)| key.clone()).collect();
+        let key = keys.first().filter(|_| replicas.iter().all(|it| it.is_comparable()))?;
         let [first, second] = replicas.map(|replica| match &replica.values[key] {
             Some(value) => format!("{} returns {value:?}", replica.name),
             None => format!("{} returns null", replica.name),
@@ -252,6 +256,6 @@ impl Inspection<'_> {
             show_duration(self.timeout()),
             host::human::count_with_noun(keys.len(), "keys")
         );
-        Divergence { hosts: replicas.map(|replica| replica.name.clone()), keys, example }
+        Some(Divergence { hosts: replicas.map(|replica| replica.name.clone()), keys, example })
     }
 }

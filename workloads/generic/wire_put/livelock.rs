@@ -2,9 +2,9 @@
 //! rejects the next entry, and gets the snapshot again. It may still forward its clients' requests, and
 //! the next snapshot or fault repairs it, so no request shows this.
 //!
-//! The sign is a burst of renames in a cluster that seldom renames. The clients then pause, and end
-//! their load if it continues. The verdict needs more work, without any request, than the whole load
-//! could have left to do.
+//! The sign is a burst of renames. The clients pause for an unusual one, and end their load if it
+//! continues. The verdict needs more work, without any request, than a finite job could have. A storm's
+//! probe turns all this off for a server that is as busy without faults.
 
 use std::time::Duration;
 
@@ -21,8 +21,12 @@ const PERIOD: Duration = Duration::from_millis(250);
 const BURST_RENAMES_PER_PERIOD: u64 = 2;
 /// A burst of this length is suspect.
 const SUSPECT_RENAMES: u64 = 8;
-/// Such a burst is this many times as fast as all other renames of the run together.
+/// An unusual burst is this many times as fast as all other renames of the run together.
 const SUSPECT_SPEEDUP: u64 = 10;
+
+/// A finite job, such as a snapshot of many files, leaves most of the files that it renames.
+const RENAMES_PER_FILE_MIN: u64 = 8;
+const LOOP_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// How much of one kind of work makes a livelock.
 struct Threshold {
@@ -48,12 +52,20 @@ struct Burst {
     earlier_rename_count: u64,
 }
 
+/// A node whose burst is long enough to look at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Suspect {
+    is_unusual: bool,
+    node: usize,
+}
+
 /// The latest burst of each node. All times are virtual.
 #[derive(Default)]
 pub(super) struct RenameBursts {
     nodes: Vec<Burst>,
     write_count: u64,
-    suspect: Option<usize>,
+    /// The renames of bursts that a fault may have ended, which say nothing of what is usual.
+    interrupted_count: u64,
 }
 
 impl RenameBursts {
@@ -61,37 +73,37 @@ impl RenameBursts {
         self.write_count += 1;
     }
 
-    /// Takes the number of renames of each node so far, and returns the suspect.
-    fn update(&mut self, now_ns: u64, counts: &[u64]) -> Option<usize> {
+    /// Takes the number of renames of each node so far. Prefers a suspect that is unusual.
+    fn update(&mut self, now_ns: u64, counts: &[u64]) -> Option<Suspect> {
         self.nodes.resize(counts.len(), Burst::default());
-        let total: u64 = counts.iter().sum();
+        let total = counts.iter().sum::<u64>() - self.interrupted_count;
+        let mut suspects = Vec::new();
         for (node, (burst, count)) in self.nodes.iter_mut().zip(counts).enumerate() {
             let length = count - burst.earlier_rename_count;
             let elapsed_ns = now_ns - burst.started_ns;
-            let other_count = total - length;
-            // A server with a timer, or with a file for each key, has always renamed at about this rate.
-            let is_unusual = u128::from(SUSPECT_SPEEDUP * other_count) * u128::from(elapsed_ns)
+            // A store with a file for each key has always renamed at about this rate.
+            let is_unusual = u128::from(SUSPECT_SPEEDUP * (total - length))
+                * u128::from(elapsed_ns)
                 < u128::from(length) * u128::from(now_ns);
             if length * nanos(PERIOD) < BURST_RENAMES_PER_PERIOD * elapsed_ns {
                 *burst = Burst { started_ns: now_ns, earlier_rename_count: *count };
-            } else if length >= SUSPECT_RENAMES && is_unusual {
-                self.suspect = Some(node);
+            } else if length >= SUSPECT_RENAMES {
+                suspects.push(Suspect { is_unusual, node });
             }
         }
-        self.suspect
+        suspects.into_iter().max_by_key(|it| it.is_unusual)
     }
 
-    /// The suspect has stopped, so its renames were ordinary ones.
-    fn acquit(&mut self, node: usize, now_ns: u64, count: u64) {
-        self.suspect = None;
+    fn end_burst(&mut self, node: usize, now_ns: u64, count: u64, is_interrupted: bool) {
+        let length = count - self.nodes[node].earlier_rename_count;
+        self.interrupted_count += if is_interrupted { length } else { 0 };
         self.nodes[node] = Burst { started_ns: now_ns, earlier_rename_count: count };
     }
 }
 
 impl WirePutLoad {
-    /// The node that may be in a livelock, in a load that may end early.
-    fn livelock_suspect(&self, client: &Client) -> Option<usize> {
-        let now_ns = client.host.virtual_time_ns().filter(|_| self.params.ends_after > 0)?;
+    fn livelock_suspect(&self, client: &Client) -> Option<Suspect> {
+        let now_ns = client.host.virtual_time_ns().filter(|_| self.params.finds_loops)?;
         let counts = Vec::from_iter(client.node_activity().iter().map(|it| it.rename_count));
         lock(&self.rename_bursts).update(now_ns, &counts)
     }
@@ -106,14 +118,16 @@ impl WirePutLoad {
         let is_busy = rename_count > 0 && is_fast;
         if !is_busy {
             let now_ns = client.host.virtual_time_ns().expect("the suspect was found at a time");
-            lock(&self.rename_bursts).acquit(node, now_ns, after.rename_count);
+            let is_interrupted = client.is_node_impaired(&client.members.all[node].name);
+            lock(&self.rename_bursts).end_burst(node, now_ns, after.rename_count, is_interrupted);
         }
         is_busy
     }
 
     /// Called before each request of the load.
     pub(super) async fn pause_for_burst(&self, client: &Client) {
-        if let Some(node) = self.livelock_suspect(client)
+        if let Some(Suspect { is_unusual: true, node }) = self.livelock_suspect(client)
+            && self.params.ends_after > 0
             && self.stays_busy(client, node).await
         {
             client.end_load_phase();
@@ -122,7 +136,7 @@ impl WirePutLoad {
 
     /// Sends nothing until the suspect, if there is one, has stopped or has proven to be in a livelock.
     pub(super) async fn await_end_of_burst(&self, client: &Client) {
-        let Some(node) = self.livelock_suspect(client) else { return };
+        let Some(Suspect { node, .. }) = self.livelock_suspect(client) else { return };
         let write_count = lock(&self.rename_bursts).write_count;
         let first = client.node_activity()[node];
         let mut waited = Duration::ZERO;
@@ -130,13 +144,17 @@ impl WirePutLoad {
             waited += PERIOD;
             let NodeActivity { rename_count, message_count } =
                 client.node_activity()[node].since(first);
-            if RENAMES.is_reached(rename_count, write_count)
-                || MESSAGES.is_reached(message_count, write_count)
+            let is_much = RENAMES.is_reached(rename_count, write_count)
+                || MESSAGES.is_reached(message_count, write_count);
+            if is_much
+                && waited >= LOOP_TIME_MIN
+                && rename_count >= RENAMES_PER_FILE_MIN * client.node_file_count(node)
             {
                 let why = format!(
-                    "{} is in a livelock; after the heal, while the clients waited for {}, it renamed \
-                     {rename_count} files and received {message_count} messages. The whole load had \
-                     {write_count} acknowledged writes",
+                    "{} is in an endless loop; after the heal, while the clients waited for {}, it \
+                     renamed {rename_count} files and received {message_count} messages. The whole load \
+                     had {write_count} acknowledged writes. If that is intended, pass `--set \
+                     finds_loops=false`",
                     client.members.all[node].name,
                     show_duration(waited),
                 );
@@ -147,17 +165,18 @@ impl WirePutLoad {
 }
 
 #[test]
-fn a_burst_is_suspect_only_where_renames_are_rare() {
-    // n1 has renamed some files in 2 s. Then n2 renames 30.
-    let is_suspect = |earlier_renames: u64, pause_ms: u64| {
-        let nodes = vec![Burst { started_ns: 0, earlier_rename_count: earlier_renames }; 2];
-        let mut bursts = RenameBursts { nodes, ..RenameBursts::default() };
-        bursts.acquit(1, 2_000_000_000, 0);
+fn a_burst_is_unusual_only_where_renames_are_rare() {
+    // n1 has renamed some files in 2 s. Then n2 renames 10.
+    let is_unusual = |earlier_renames: u64, is_interrupted: bool, pause_ms: u64| {
+        let mut bursts = RenameBursts { nodes: vec![Burst::default(); 2], ..Default::default() };
+        bursts.end_burst(0, 2_000_000_000, earlier_renames, is_interrupted);
+        bursts.end_burst(1, 2_000_000_000, 0, false);
         let at_ns = |rename| 2_000_000_000 + rename * pause_ms * 1_000_000;
-        (1..=30).any(|rename| bursts.update(at_ns(rename), &[earlier_renames, rename]) == Some(1))
+        let suspects = (1..=10).map(|it| bursts.update(at_ns(it), &[earlier_renames, it]));
+        suspects.collect::<Vec<_>>()[9].map(|it| it.is_unusual)
     };
-    assert!(is_suspect(5, 5));
-    assert!(!is_suspect(200, 2), "a file for each key");
-    assert!(!is_suspect(80, 20), "a timer that has moved to a new leader");
-    assert!(!is_suspect(0, 200), "a slow timer");
+    assert_eq!(is_unusual(5, false, 5), Some(true));
+    assert_eq!(is_unusual(200, false, 2), Some(false), "a file for each key");
+    assert_eq!(is_unusual(200, true, 2), Some(true), "a loop that a fault had interrupted");
+    assert_eq!(is_unusual(0, false, 200), None, "a slow timer");
 }

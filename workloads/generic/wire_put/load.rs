@@ -157,8 +157,10 @@ impl<'a> ClientLoad<'a> {
     fn on_outcome(&self, host: &str, outcome: &SendOutcome) {
         let Self { load, client, .. } = *self;
         let mut suspects = lock(&load.suspects);
-        if outcome.is_success() || outcome.is_redirect() {
+        if outcome.is_success() || outcome.is_redirect() || outcome.is_read_only() {
             suspects.on_answer(host);
+        } else {
+            suspects.on_failure(host, self.now_ns());
         }
         if self.mix.stuck_after.is_some() {
             suspects.excuse(self.now_ns(), |host| client.is_node_impaired(host));

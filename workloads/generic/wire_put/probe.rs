@@ -27,6 +27,8 @@ pub(super) struct Probe<'a> {
     interrupted_keys: BTreeSet<String>,
     /// The value of the fresh key, once it is written. A read of it may lag.
     acknowledged_value: Option<String>,
+    /// The other host that has acknowledged the marker, if the client's own is a replica.
+    primary: Option<&'a str>,
     next_use: KeyUse,
 }
 
@@ -47,7 +49,15 @@ impl<'a> Probe<'a> {
         interrupted_keys: BTreeSet<String>,
     ) -> Probe<'a> {
         let next_use = KeyUse::ReadFresh;
-        Probe { params, client, stage, interrupted_keys, acknowledged_value: None, next_use }
+        Probe {
+            params,
+            client,
+            stage,
+            interrupted_keys,
+            acknowledged_value: None,
+            next_use,
+            primary: None,
+        }
     }
 
     /// The host of an attempt. While a minority is cut off, any of the others will do.
@@ -122,6 +132,11 @@ impl<'a> Probe<'a> {
         if let Some(value) = self.acknowledged_value.clone() {
             return self.use_keys(connection, attempt, &key, &value).await;
         }
+        // A replica that lags is no outage, so the client records no further refusal while it waits.
+        if self.primary.is_some() {
+            let result = self.test_as_replica(connection, recorder, attempt, false).await;
+            return result.map_err(|detail| format!("{} refuses writes{detail}", connection.host));
+        }
         let value = format!("new{attempt}-{}", self.client.host.name());
         let outcome = connection.put(attempt, &key, &value).await;
         if outcome.is_success() {
@@ -132,7 +147,8 @@ impl<'a> Probe<'a> {
         if self.stage == ProbeStage::WithMinorityCutOff || !outcome.may_be_from_replica() {
             return Err(refusal);
         }
-        let result = self.test_as_replica(connection, recorder, outcome.is_redirect()).await;
+        let result =
+            self.test_as_replica(connection, recorder, attempt, outcome.is_redirect()).await;
         result.map_err(|detail| format!("{refusal}{detail}"))
     }
 
@@ -190,21 +206,26 @@ impl<'a> Probe<'a> {
     /// Tests that the client's host follows another host that accepts writes, as after a failover.
     /// These requests are not recorded, because a replica may lag. The error continues a sentence.
     async fn test_as_replica(
-        &self,
+        &mut self,
         connection: &mut WireClient,
         recorder: &HistoryRecorder,
+        attempt: u64,
         has_redirected: bool,
     ) -> Result<(), String> {
         let key = &KeyId::of_marker(self.params.keys, 0).name(self.client);
         let value = &format!("stage{}", self.stage as u8);
         let put = ServiceRequest::Put { key, value };
         let home = self.params.home_host(self.client);
+        // A write may push the one before it, but one at every attempt would keep a slow replica behind.
+        self.primary = self.primary.filter(|_| !attempt.is_power_of_two());
         for member in self.client.members.all.iter().filter(|member| member.name != home) {
-            let name = &member.name;
-            let mut other = WireClient::new(self.client, recorder.clone(), self.params, name);
-            if !other.send(put).await.is_success() {
-                continue;
+            let mut other =
+                WireClient::new(self.client, recorder.clone(), self.params, &member.name);
+            if self.primary.is_none() && other.send(put).await.is_success() {
+                self.primary = Some(&member.name);
             }
+        }
+        if let Some(name) = self.primary {
             return match connection.send(ServiceRequest::Get { key }).await {
                 SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == *value => {
                     Ok(())
@@ -213,9 +234,13 @@ impl<'a> Probe<'a> {
                 outcome if outcome.is_success() => {
                     Err(format!(", and a write that {name} acknowledged has not reached it"))
                 }
-                _ => Err(format!(
-                    ". {name} accepts writes, but {home} neither serves nor redirects a read of them"
-                )),
+                _ => {
+                    // The next attempt shows what the host says now.
+                    self.primary = None;
+                    Err(format!(
+                        ". {name} accepts writes, but {home} neither serves nor redirects a read of them"
+                    ))
+                }
             };
         }
         // A shard redirects the keys of others, and may own this one.

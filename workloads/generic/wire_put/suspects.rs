@@ -11,6 +11,7 @@ use host::unit::nanos;
 pub(super) struct Suspects {
     /// Since when each host has owed a client an answer, without an excuse.
     silent_since_ns: BTreeMap<String, u64>,
+    failed_at_ns: BTreeMap<String, u64>,
     last_success_ns: u64,
 }
 
@@ -33,13 +34,20 @@ impl Suspects {
         }
     }
 
-    /// Returns whether another host has been silent for `patience`.
+    pub fn on_failure(&mut self, host: &str, now_ns: u64) {
+        self.failed_at_ns.insert(host.to_string(), now_ns);
+    }
+
+    /// Returns whether another host has failed a request after a silence of `patience`. One that no
+    /// client has asked since its restart is not stuck.
     pub fn on_success(&mut self, now_ns: u64, patience: Duration) -> bool {
         // One host is always the first to be back after an outage of all.
         let was_outage = now_ns - self.last_success_ns > nanos(patience) / 2;
         self.excuse(now_ns, |_| was_outage);
         self.last_success_ns = now_ns;
-        self.silent_since_ns.values().any(|since_ns| now_ns - since_ns >= nanos(patience))
+        self.silent_since_ns.iter().any(|(host, since_ns)| {
+            self.failed_at_ns.get(host).is_some_and(|at_ns| *at_ns >= since_ns + nanos(patience))
+        })
     }
 }
 
@@ -52,7 +60,10 @@ fn only_an_unexplained_silence_is_suspect() {
     suspects.on_request("n2", 0);
     assert_eq!(stuck_at(&mut suspects, [20, 24, 28]), [false; 3], "an outage of all");
     suspects.excuse(29, |host| host == "n2");
-    assert_eq!(stuck_at(&mut suspects, [32, 36, 40]), [false, false, true]);
+    suspects.on_failure("n2", 30);
+    assert_eq!(stuck_at(&mut suspects, [32, 36, 40]), [false; 3], "no client has asked again");
+    suspects.on_failure("n2", 41);
+    assert_eq!(stuck_at(&mut suspects, [41, 42, 43]), [true; 3]);
     suspects.on_answer("n2");
     assert_eq!(stuck_at(&mut suspects, [44, 48, 52]), [false; 3]);
 }

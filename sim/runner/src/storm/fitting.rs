@@ -122,6 +122,7 @@ impl StormConfig {
                 IN_FLIGHT_WITH_ONE_SERVER
             },
             create_command: is_linearizable && protocol == ClientProtocol::Redis,
+            loops: self.has_replicas(),
         })
     }
 

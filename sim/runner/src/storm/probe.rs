@@ -3,6 +3,7 @@
 
 use host::unit::{Size, show_size};
 use seed::evidence::NoteKind;
+use seed::internal::ENDLESS_LOOP;
 use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 
@@ -49,6 +50,8 @@ pub(super) struct ServerAbilities {
     /// The requests in flight of each client, if more than one.
     in_flight: Option<u64>,
     create_with: Option<&'static str>,
+    /// Whether the server is quiet without requests, so that a host that is not is in a loop.
+    is_quiet_when_idle: bool,
 }
 
 /// What is worth probing for in a storm.
@@ -56,6 +59,7 @@ pub(super) struct ServerAbilities {
 pub(super) struct WantedAbilities {
     pub in_flight: u64,
     pub create_command: bool,
+    pub loops: bool,
 }
 
 impl ServerAbilities {
@@ -66,6 +70,7 @@ impl ServerAbilities {
             vec![("deletes", deletes.into()), ("value_size", show_size(Size(self.value_size)))];
         keys.extend(self.in_flight.map(|count| ("in_flight", count.to_string())));
         keys.extend(self.create_with.map(|command| ("create_with", command.into())));
+        keys.extend(self.is_quiet_when_idle.then(|| ("finds_loops", "true".into())));
         keys
     }
 }
@@ -164,6 +169,22 @@ pub(super) fn probe_server(
         working.filter(|_| wanted.create_command && !is_set(user_settings, "create_with"))
     {
         report.abilities.create_with = find_create_command(working, &mut run)?;
+    }
+    if let Some(working) = working.filter(|_| wanted.loops && !is_set(user_settings, "finds_loops"))
+    {
+        let abilities = ServerAbilities { is_quiet_when_idle: true, ..working.abilities };
+        let probe = Probe { abilities, write_count: FEW_WRITES, ..working };
+        let inspected = [("workload.0.reads", "25%"), ("check.service_recovers", "on")];
+        let inspected = inspected.map(|(key, value)| (key.into(), value.into()));
+        let settings = [user_settings, &probe.settings(), &inspected, uncharged].concat();
+        let scenario = session.load_scenario(scenario, &settings)?;
+        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
+        if run.evidence.violation_kind.is_some_and(|kind| kind.code == ENDLESS_LOOP) {
+            let text = "the search for endless loops, because a host keeps renaming files without any fault";
+            report.omissions.push(text.into());
+        } else {
+            report.abilities.is_quiet_when_idle = true;
+        }
     }
     report.failing_settings = crash_settings.or(report.failing_settings);
     report.failing_settings.iter_mut().for_each(|settings| settings.extend_from_slice(uncharged));

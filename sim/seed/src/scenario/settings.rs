@@ -61,7 +61,7 @@ host::settings! {
  service_healthy: bool = "off";
  /// The share of operations that may end with a server error under `service_healthy`.
  error_share: Ratio = "0%";
- /// With `service_healthy`, one seed in 20 (18, 38 and so on) continues its load after the heal,
+ /// With `service_healthy`, one seed in 100 (18, 118 and so on) continues its load after the heal,
  /// for this long or for 1,000 operations, and its servers stay up for all of that time. With 0s
  /// no seed does.
  soak: Duration = "2min", "0ns..1d";

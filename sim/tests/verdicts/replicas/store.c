@@ -77,12 +77,14 @@ static const char *forward(const char *key, const char *value) {
     return is_done ? "+OK\r\n" : "-ERR timeout\r\n";
 }
 
-// A replica rewrites a file after its 40th record, 300 times or without end.
+// A replica rewrites one file, always or after a restart, or then writes a snapshot of many files.
 static void *rewrite(void *unused) {
-    while (count < 40) usleep(10000);
-    for (int i = 0; i < 300 || is("livelocks"); i++) {
+    int is_finite = is("has_large_snapshots");
+    for (int i = 0; (recovered_count || is("renames_on_timer")) && (!is_finite || i < 1300); i++) {
+        char name[32];
+        sprintf(name, "snapshot%d", is_finite ? i : 0);
         close(creat("snapshot.tmp", 0644));
-        rename("snapshot.tmp", "snapshot");
+        rename("snapshot.tmp", name);
         usleep(5000);
     }
     return unused;
@@ -213,7 +215,7 @@ int main(int argc, char **argv) {
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
     if (bind(listener, (void *)&address, sizeof address) || listen(listener, CLIENTS_MAX)) return 1;
     replica_count = is_primary && !is("never_copies") ? argc - 2 : 0;
-    if (!strcmp(host, "n2") && (is("livelocks") || is("rewrites_files"))) spawn(rewrite, 0);
+    if (!strcmp(host, "n2") && (is("livelocks") || is("has_large_snapshots") || is("renames_on_timer"))) spawn(rewrite, 0);
     for (long i = 0; i < replica_count; i++) spawn(replicate, i);
     for (long fd;;) if ((fd = accept(listener, NULL, NULL)) >= 0) spawn(serve, fd);
 }
