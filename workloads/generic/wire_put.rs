@@ -6,9 +6,9 @@
 
 mod client;
 mod divergence;
+mod endless_loop;
 mod inspection;
 mod keys;
-mod livelock;
 mod load;
 mod mix;
 mod probe;
@@ -32,8 +32,8 @@ use crate::common::mutex::lock;
 use crate::common::per_run::PerRunWorkload;
 use crate::generic::wire::WireProtocol;
 use divergence::Divergence;
+use endless_loop::RenameBursts;
 use keys::{KeyId, RecentKeys};
-use livelock::RenameBursts;
 use load::ClientLoad;
 use mix::Mix;
 use probe::Probe;

@@ -88,7 +88,7 @@ struct ServiceRecovers {
     probed_at: Option<Time>,
     is_after_read_back: bool,
     cut_off_hosts: Option<String>,
-    /// The first replica that has diverged for good, or is in a livelock.
+    /// The first replica that has diverged for good, or is in an endless loop.
     stuck_replica: Option<(Finding, ViolationKind)>,
     served_count: u64,
     /// By the client's host.
@@ -231,11 +231,11 @@ impl Check for ServiceRecovers {
                 let kind = ViolationKind::new("replica_stuck").timed_out_at(observed.at);
                 self.stuck_replica.get_or_insert((finding, kind));
             }
-            Some(ServiceEvent::Livelock { node, why }) => {
+            Some(ServiceEvent::EndlessLoop { node, why }) => {
                 let finding = Finding::on_host(*node as usize, why.clone());
                 let kind = ViolationKind::new(ENDLESS_LOOP).timed_out_at(observed.at);
                 self.stuck_replica = Some((finding.clone(), kind));
-                // Each further second of a livelock costs seconds of CPU time.
+                // Each further second of an endless loop costs seconds of CPU time.
                 return Err(finding);
             }
             Some(ServiceEvent::FirstStartUnserved { why }) => {

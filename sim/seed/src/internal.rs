@@ -85,7 +85,7 @@ pub enum ServerReaction {
     Unanswered,
 }
 
-/// The code of the violation that [`ServiceEvent::Livelock`] causes.
+/// The code of the violation that [`ServiceEvent::EndlessLoop`] causes.
 pub const ENDLESS_LOOP: &str = "endless_loop";
 
 /// Counts of a node's work.
@@ -215,7 +215,7 @@ host::events! {
             why: String,
         } => Story, "{why}";
         /// A node repeats the same work without end, although no client sends a request.
-        Livelock = "endless_loop" {
+        EndlessLoop = "endless_loop" {
             /// Its index.
             node: u64,
             /// What it does.

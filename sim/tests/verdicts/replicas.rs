@@ -102,9 +102,9 @@ fn a_replica_that_takes_new_writes_must_also_get_those_that_it_has_missed() {
 
 #[test]
 fn a_host_that_renames_without_end_fails_and_one_that_finishes_passes() {
-    let dir = project("livelock", &STORE);
+    let dir = project("loop", &STORE);
     let crash = "[[fault]]\nkind = 'crash'\non = 'n2'\nwhen = '500ms'\nlasts = '10ms'\n";
-    dir.sweep_store("livelocks", "finds_loops = true", crash, "")
+    dir.sweep_store("loops", "finds_loops = true", crash, "")
         .assert_exit_and_phrases(2, &["n2 is in an endless loop"]);
     dir.sweep_store("has_large_snapshots", "finds_loops = true", crash, "")
         .assert_exit_and_phrases(0, &["PASS"]);
@@ -114,7 +114,7 @@ fn a_host_that_renames_without_end_fails_and_one_that_finishes_passes() {
 #[ignore = "slow tier"]
 fn a_storm_looks_for_loops_unless_a_host_renames_on_a_timer() {
     let dir = project("timer", &STORE);
-    dir.storm_store("livelocks n2 n3", "--hosts 3 --seeds 0..10")
+    dir.storm_store("loops n2 n3", "--hosts 3 --seeds 0..10 --set deletes=0% value_size=0B")
         .assert_exit_and_phrases(2, &["n2 is in an endless loop"]);
     dir.storm_store("renames_on_timer n2 n3", "--hosts 3 --seeds 0..3")
         .assert_exit_and_phrases(0, &["left out: the search for endless loops"]);
@@ -134,6 +134,14 @@ fn replicas_get_time_to_catch_up_and_unused_hosts_need_not_be_replicas() {
 fn a_replica_that_lags_has_lost_nothing() {
     let dir = project("lag", &STORE);
     assert_quiet_pass(&dir.sweep_store("lags", COMPARED, "", "--set check.consistency=durable"));
+}
+
+#[test]
+fn a_waiting_client_does_not_keep_a_slow_replica_behind() {
+    let dir = project("slow_replica", &STORE);
+    let load = "spread = true\nends_after = 24";
+    let options = "--set check.consistency=durable";
+    dir.sweep_store("copies_slowly", load, "", options).assert_exit_and_phrases(0, &["PASS"]);
 }
 
 #[test]
@@ -215,7 +223,9 @@ fn a_storm_follows_the_failover_time_and_passes_a_correct_cluster() {
     ] {
         dir.storm_raft("--seeds 0..3 --set majority_serves=true", server_options)
             .assert_exit_and_phrases(0, &["PASS"]);
-        assert!(dir.saved_scenario().contains(&format!("a failover of about {failover}, which")));
+        let scenario = dir.saved_scenario();
+        assert!(scenario.contains(&format!("a failover of about {failover}, which")));
+        assert!(!scenario.contains("Left out"), "{scenario}");
     }
 }
 

@@ -118,7 +118,7 @@ impl Inspection<'_> {
     /// A rate-limited service may serve the other clients first, so their progress counts too.
     async fn read(&mut self, index: usize) {
         let Inspection { load, client, .. } = *self;
-        // Even a read may go through the log, and cause the snapshot that ends a livelock.
+        // Even a read may go through the log, and cause the snapshot that ends an endless loop.
         load.await_end_of_burst(client).await;
         let on_progress = || *lock(&load.inspection_progress_ns) = client.host.virtual_time_ns();
         self.replicas[index].read(on_progress).await;

@@ -119,14 +119,20 @@ fn unsuccessful_count(outcome: &Outcome) -> u64 {
     metrics.iter().flatten().map(|metric| metric.value).sum()
 }
 
+/// The clients of a replica that refuses writes may be the last to finish, which makes a run vacuous.
+fn has_passed(run: &OutcomeWithEvidence) -> bool {
+    let count = |name| run.outcome.measure(name).map_or(0, |metric| metric.value);
+    let has_answered_all =
+        count("unknowns") + count("unfinished") == 0 && crash_note(run).is_none();
+    let verdict = run.outcome.verdict;
+    verdict == Verdict::Pass || verdict == Verdict::Vacuous && count("acks") > 0 && has_answered_all
+}
+
 /// Says what went wrong, unless the run passed with at most `tolerated` unsuccessful requests.
 fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String> {
     let outcome = &run.outcome;
     let violation = outcome.violations.first().map(|it| &it.text);
-    if violation.is_none()
-        && outcome.verdict == Verdict::Pass
-        && unsuccessful_count(outcome) <= tolerated
-    {
+    if violation.is_none() && has_passed(run) && unsuccessful_count(outcome) <= tolerated {
         return None;
     }
     // If no request succeeded, this says whether the server exited.
@@ -186,7 +192,9 @@ pub(super) fn probe_server(
             report.abilities.is_quiet_when_idle = true;
         }
     }
-    report.failing_settings = crash_settings.or(report.failing_settings);
+    // Setting both is the way to test a server that fails in a probe.
+    let is_load_given = is_set(user_settings, "deletes") && is_set(user_settings, "value_size");
+    report.failing_settings = crash_settings.filter(|_| !is_load_given).or(report.failing_settings);
     report.failing_settings.iter_mut().for_each(|settings| settings.extend_from_slice(uncharged));
     Ok(report)
 }
@@ -204,7 +212,7 @@ fn find_create_command(
     for command in CREATE_COMMANDS {
         let abilities = ServerAbilities { create_with: Some(command), ..working.abilities };
         let probe = Probe { abilities, write_count: 2 * FEW_WRITES, ..working };
-        if run(probe)?.outcome.verdict == Verdict::Pass {
+        if has_passed(&run(probe)?) {
             return Ok(Some(command));
         }
     }
@@ -223,10 +231,6 @@ fn find_abilities(
     let tries_deletes = !is_set(user_settings, "deletes");
     let value_sizes: &[u64] = if is_set(user_settings, "value_size") { &[] } else { &VALUE_SIZES };
     let in_flight = Some(in_flight).filter(|_| !is_set(user_settings, "in_flight"));
-    // That is the way to test a server that fails in a probe.
-    if !tries_deletes && value_sizes.is_empty() {
-        return Ok((report, None));
-    }
     let all = probe
         .with(tries_deletes, value_sizes.first().copied().unwrap_or(0))
         .with_in_flight(in_flight);
@@ -238,17 +242,17 @@ fn find_abilities(
         // This shows whether the crash counts as a bug.
         run(all.with_in_flight(None))?;
     }
-    let mut plain = run(probe)?.outcome;
-    if unsuccessful_count(&plain) > 0 && plain.violations.is_empty() {
+    let mut plain = run(probe)?;
+    if unsuccessful_count(&plain.outcome) > 0 && plain.outcome.violations.is_empty() {
         probe.delay_s = DELAYS_S[1];
-        plain = run(probe)?.outcome;
+        plain = run(probe)?;
     }
-    if plain.verdict != Verdict::Pass {
-        let text = "deletes and larger values, because a probe with small values did not pass";
+    if !has_passed(&plain) {
+        let text = "deletes, larger values and all else that a probe confirms, because a probe with small values did not pass";
         return Ok((ProbeReport { omissions: vec![text.into()], ..report }, None));
     }
     // A replica may refuse every write.
-    let tolerated = unsuccessful_count(&plain);
+    let tolerated = unsuccessful_count(&plain.outcome);
     if tries_deletes {
         match describe_problem(&run(probe.with(true, 0))?, tolerated) {
             None => report.abilities.deletes = true,

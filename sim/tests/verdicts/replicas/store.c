@@ -181,8 +181,10 @@ static void *replicate(void *argument) {
             next = wanted, has_failed = 0;
             if (is("repairs_slowly")) spawn(repair, index);
         }
-        for (; next >= 0 && next < wanted; next++)
+        for (; next >= 0 && next < wanted; next++) {
+            if (is("copies_slowly")) sleep(1);
             if (!put(replica, "COPY", records[next].key, records[next].value)) next = -2;
+        }
         has_failed |= next < 0 && copied[index] > 0;
         if (next < 0 && replica) fclose(replica), replica = NULL;
         if (next < 0 && is("gives_up") && copied[index] > 0) return NULL;
@@ -215,7 +217,7 @@ int main(int argc, char **argv) {
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
     if (bind(listener, (void *)&address, sizeof address) || listen(listener, CLIENTS_MAX)) return 1;
     replica_count = is_primary && !is("never_copies") ? argc - 2 : 0;
-    if (!strcmp(host, "n2") && (is("livelocks") || is("has_large_snapshots") || is("renames_on_timer"))) spawn(rewrite, 0);
+    if (!strcmp(host, "n2") && (is("loops") || is("has_large_snapshots") || is("renames_on_timer"))) spawn(rewrite, 0);
     for (long i = 0; i < replica_count; i++) spawn(replicate, i);
     for (long fd;;) if ((fd = accept(listener, NULL, NULL)) >= 0) spawn(serve, fd);
 }

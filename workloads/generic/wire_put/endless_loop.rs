@@ -28,7 +28,7 @@ const SUSPECT_SPEEDUP: u64 = 10;
 const RENAMES_PER_FILE_MIN: u64 = 8;
 const LOOP_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// How much of one kind of work makes a livelock.
+/// How much of one kind of work makes an endless loop.
 struct Threshold {
     /// A rate that timers seldom reach.
     per_period: u64,
@@ -102,7 +102,7 @@ impl RenameBursts {
 }
 
 impl WirePutLoad {
-    fn livelock_suspect(&self, client: &Client) -> Option<Suspect> {
+    fn loop_suspect(&self, client: &Client) -> Option<Suspect> {
         let now_ns = client.host.virtual_time_ns().filter(|_| self.params.finds_loops)?;
         let counts = Vec::from_iter(client.node_activity().iter().map(|it| it.rename_count));
         lock(&self.rename_bursts).update(now_ns, &counts)
@@ -126,7 +126,7 @@ impl WirePutLoad {
 
     /// Called before each request of the load.
     pub(super) async fn pause_for_burst(&self, client: &Client) {
-        if let Some(Suspect { is_unusual: true, node }) = self.livelock_suspect(client)
+        if let Some(Suspect { is_unusual: true, node }) = self.loop_suspect(client)
             && self.params.ends_after > 0
             && self.stays_busy(client, node).await
         {
@@ -134,9 +134,9 @@ impl WirePutLoad {
         }
     }
 
-    /// Sends nothing until the suspect, if there is one, has stopped or has proven to be in a livelock.
+    /// Sends nothing until the suspect, if there is one, has stopped or has proven to be in an endless loop.
     pub(super) async fn await_end_of_burst(&self, client: &Client) {
-        let Some(Suspect { node, .. }) = self.livelock_suspect(client) else { return };
+        let Some(Suspect { node, .. }) = self.loop_suspect(client) else { return };
         let write_count = lock(&self.rename_bursts).write_count;
         let first = client.node_activity()[node];
         let mut waited = Duration::ZERO;
@@ -158,7 +158,7 @@ impl WirePutLoad {
                     client.members.all[node].name,
                     show_duration(waited),
                 );
-                return client.host.emit(ServiceEvent::Livelock { node: node as u64, why });
+                return client.host.emit(ServiceEvent::EndlessLoop { node: node as u64, why });
             }
         }
     }
