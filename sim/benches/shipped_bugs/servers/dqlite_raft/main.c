@@ -1,6 +1,7 @@
 // A replicated key-value store on dqlite's Raft library, which speaks the Redis protocol (SET, GET and DEL) on port 7000.
 // Usage: server ID HOST,HOST,..., with ids from 1.
-// Its version: bookworm:libraft-dev=0.15.0 libuv1-dev liblz4-dev
+// Its versions: `bookworm:libraft-dev=0.15.0 libuv1-dev liblz4-dev`, and cowsql's fork,
+// `trixie:libraft-dev=0.22.1 bookworm:libuv1-dev liblz4-dev`.
 // Libraries: -l:libraft.a -l:libuv_a.a -l:liblz4.a
 //
 // A follower redirects clients to the leader. The leader commits reads like writes, and replies when it applies them.
@@ -12,6 +13,7 @@
 #include <raft.h>
 #include <raft/uv.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
@@ -25,6 +27,21 @@
 #define ARGUMENT_BYTES_MAX (1 << 24)
 #define READ_BYTES 65536
 #define DIRECTORY "raft"
+#define REPLIES_MAX 1024
+
+#ifdef RAFT_VERSION_MAJOR
+#define TRANSPORT {.version = 1}
+// The fork is built against a newer glibc.
+__attribute__((weak)) int __isoc23_sscanf(const char *text, const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    int count = vsscanf(text, format, arguments);
+    va_end(arguments);
+    return count;
+}
+#else
+#define TRANSPORT {0}
+#endif
 
 static uv_loop_t loop;
 static struct raft raft;
@@ -134,13 +151,15 @@ static size_t insert_pair(char *text, size_t size_max) {
     return size;
 }
 
-// The result is the reply, which stays valid until the next call.
+// The result is the reply. The fork applies several entries before it delivers their results.
 static int apply(struct raft_fsm *fsm, const struct raft_buffer *entry, void **result) {
-    static struct bytes reply;
+    static struct bytes replies[REPLIES_MAX];
+    static size_t applied_count;
+    struct bytes *reply = &replies[applied_count++ % REPLIES_MAX];
     struct command command;
     if (parse_command(entry->base, entry->len, &command) < 0 || command.count < 2) errx(1, "a log entry is malformed");
-    free(reply.start);
-    FILE *stream = allocated(open_memstream(&reply.start, &reply.length));
+    free(reply->start);
+    FILE *stream = allocated(open_memstream(&reply->start, &reply->length));
     struct pair **link = find(command.arguments[1]);
     if (is_command(&command, "SET", 3)) {
         remove_pair(link);
@@ -155,7 +174,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *entry, void **r
         fputs("$-1\r\n", stream);
     }
     fclose(stream);
-    *result = &reply;
+    *result = reply;
     return 0;
 }
 
@@ -310,7 +329,7 @@ static void fsync_directory(void) {
 static void bootstrap(const struct raft_configuration *members, raft_id id) {
     char directory[] = DIRECTORY ".XXXXXX";
     if (!mkdtemp(directory)) err(1, "cannot create a directory");
-    static struct raft_uv_transport transport;
+    static struct raft_uv_transport transport = TRANSPORT;
     static struct raft_io io;
     check(raft_uv_tcp_init(&transport, &loop), "create a transport");
     check(raft_uv_init(&io, &loop, directory, &transport), "create the storage");
@@ -346,7 +365,7 @@ int main(int argc, char **argv) {
     if (access(DIRECTORY, F_OK) != 0) bootstrap(&members, id);
     fsync_directory();
 
-    static struct raft_uv_transport transport;
+    static struct raft_uv_transport transport = TRANSPORT;
     static struct raft_io io;
     static struct raft_fsm fsm = {.version = 1, .apply = apply, .snapshot = take_snapshot, .restore = restore_snapshot};
     check(raft_uv_tcp_init(&transport, &loop), "create a transport");
@@ -362,6 +381,10 @@ int main(int argc, char **argv) {
     raft_set_heartbeat_timeout(&raft, 25);
     raft_set_install_snapshot_timeout(&raft, 1000);
     raft_set_pre_vote(&raft, random() % 2);
+#ifdef RAFT_VERSION_MAJOR
+    // Small segments reserve less space than a leader requires by default.
+    raft_set_capacity_threshold(&raft, 0);
+#endif
     raft_set_snapshot_threshold(&raft, pick(20, 100, 1024));
     raft_set_snapshot_trailing(&raft, pick(5, 50, 2048));
     check(raft_start(&raft), "start");
