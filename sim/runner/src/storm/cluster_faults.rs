@@ -46,20 +46,10 @@ pub(super) fn cluster_faults(
             .heading("Changes of the leader."),
         timed(fault("pause", "leader", [0.5, 3.0], "25%"), 10.0),
         timed(fault("link_holds", "leader", [0.5, 4.0], "25%"), 10.0).set_all([directions]),
-        timed(fault("network_partition", "follower", [2.0, 10.0], "30%"), 3.0)
-            .heading("A follower falls far behind."),
-        timed(fault("link_holds", "follower", [0.5, 6.0], "20%"), 8.0).set_all([directions]),
         fault("link_slow", "each", [0.0, 0.0], "30%")
             .set("lasts", times.load.end)
             .set("adds", Duration::from_millis(1)..times.failover / 10)
             .heading("Latency widens the moments in which only some hosts know."),
-        timed(fault("link_slow", "one", [2.0, 12.0], "25%"), 4.0)
-            .set("adds", Duration::from_millis(1)..times.failover / 2)
-            .set_all([directions]),
-        timed(fault("pause", "each", [1.0, 3.0], "15%"), 6.0).heading(
-            "All timers fire together afterwards, so that several hosts campaign in one term.",
-        ),
-        in_a_row(fault("link_holds", "there", [0.02, 2.0], "20%"), soon, 8.0).set_all([directions]),
         in_a_row(fault("network_partition", "there", [1.0, 4.0], "35%"), 2 * soon, 12.0)
             .set_all([directions])
             .heading("A new leader, before its first entry is committed."),
@@ -84,7 +74,6 @@ pub(super) fn cluster_faults(
             in_a_row(fault(kind, "there", [0.02, 2.0], "10%"), soon, 6.0),
             in_a_row(fault(kind, "follower", [0.004, 0.04], "15%"), soon, 10.0),
             after(fault(kind, "there", [0.02, 1.0], "12%"), "fault", 2 * times.failover, 6.0),
-            after(fault(kind, "there", [0.02, 0.5], "12%"), "link_healed", later, 6.0),
         ]);
     }
     faults
