@@ -69,8 +69,10 @@ fn generated_code_that_cannot_be_trapped_is_reported() {
 #[test]
 #[ignore = "slow tier"]
 fn busy_waits_end_at_the_same_point_in_every_run() {
-    let modes =
-        ["spin", "count", "wrap", "repeat", "compute", "backoff", "ring", "together", "rdtsc"];
+    let modes = [
+        "spin", "count", "wrap", "repeat", "compute", "backoff", "ring", "together", "contend",
+        "rdtsc",
+    ];
     for mode in modes {
         let path = scenario_for(mode);
         let first = client_output(&path, "1");

@@ -15,6 +15,7 @@ use crate::computation::{ThreadComputation, charge};
 use crate::machine::Machine;
 use crate::sched::WaitQueue;
 use crate::syscall::fast_path::RecentFiles;
+use crate::tracer::spin::SpinLoop;
 use crate::tracer::{SyscallArgs, Tracee};
 
 /// `TASK_COMM_LEN`, without the NUL.
@@ -56,8 +57,8 @@ pub struct Thread {
     pub timed_work: Cell<Duration>,
     /// The turn of the last sleep that was shorter than the timer slack, and how long it took.
     pub last_short_sleep: Cell<(u64, Duration)>,
-    /// The length of the loop in which the thread was descheduled, in instructions.
-    pub spin_period: Cell<Option<usize>>,
+    /// The loop in which the thread was descheduled.
+    pub spin_loop: Cell<Option<Rc<SpinLoop>>>,
     /// The last pause for spinning since the last syscall.
     pub spin_pause: Cell<Duration>,
     /// Whether another thread ended that pause.
@@ -101,7 +102,7 @@ impl Thread {
             idle_polls: Cell::new(0),
             timed_work: Cell::default(),
             last_short_sleep: Cell::default(),
-            spin_period: Cell::new(None),
+            spin_loop: Cell::new(None),
             spin_pause: Cell::default(),
             was_pause_cut_short: Cell::new(false),
             recent_spins: Cell::new((Mono(0), 0)),

@@ -21,7 +21,7 @@ use crate::tracer::{Stop, WATCHDOG_SIGNAL, sys};
 const STEPS_MAX: u64 = 512;
 /// The first steps are never emulated. One may only leave the syscall, and the next one then meets
 /// any pending signal.
-const REAL_STEPS_MIN: u64 = 2;
+pub const REAL_STEPS_MIN: u64 = 2;
 /// One in this many holds stays at its syscall.
 const HOLDS_PER_UNMOVED_HOLD: u64 = 8;
 

@@ -2,6 +2,7 @@
 //! waiting without a syscall.
 
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use host::internal::causes::{self, TimerUse};
@@ -33,7 +34,6 @@ const SPINS_PER_TIME_SLICE: u32 = 4;
 /// faster and longer.
 const LONG_PAUSE_MIN: Duration = Duration::from_millis(1);
 const LONG_PAUSE_MAX: Duration = Duration::from_secs(1);
-const LONG_LOOP_INSTRUCTIONS: usize = 400;
 /// .NET times `pause` instructions that it expects to take this long. From any shorter result it
 /// extrapolates to billions of them, and then scales every spin lock by that. Source:
 /// `MeasureNsPerYield` in yieldprocessornormalizedshared.cpp of dotnet/runtime.
@@ -52,7 +52,7 @@ enum TurnEnd {
     Polling,
     /// `is_same_loop` says that the thread has not left the loop since its last pause.
     Spinning {
-        spin: SpinLoop,
+        spin: Rc<SpinLoop>,
         is_same_loop: bool,
     },
     Preempted,
@@ -137,8 +137,8 @@ pub fn run(ctx: &Context, resume: Resume) -> io::Result<()> {
 fn run_until_end(ctx: &Context, resume: Resume) -> io::Result<TurnEnd> {
     let Context { machine, thread } = ctx;
     let mut signal = thread.tracee.prepare(resume)?;
-    let mut decision = match thread.spin_period.take().filter(|_| signal == Signal::NONE) {
-        Some(period) => machine.watchdog.prove_again(ctx, period)?,
+    let mut decision = match thread.spin_loop.take().filter(|_| signal == Signal::NONE) {
+        Some(spin) => machine.watchdog.after_pause(ctx, spin)?,
         None => Decision::Continue,
     };
     if let Some(steps) = thread.steps_before_hold.take().filter(|_| signal == Signal::NONE) {
@@ -268,20 +268,20 @@ fn deschedule(ctx: &Context, wait: impl AsyncFnOnce(&Context) + 'static) {
     ctx.machine.scheduler.block(&ctx.thread, Box::pin(resume));
 }
 
-fn deschedule_spinning(ctx: &Context, spin: SpinLoop, is_same_loop: bool) {
+fn deschedule_spinning(ctx: &Context, spin: Rc<SpinLoop>, is_same_loop: bool) {
     let previous_pause = ctx.thread.spin_pause.get();
     if previous_pause.is_zero() {
         // This thread may be waiting for a lock that another spinning thread holds.
         wake_threads(&ctx.machine, ctx.machine.watchdog.spinning.take().into_keys());
     }
-    ctx.thread.spin_period.set(Some(spin.period));
+    ctx.thread.spin_loop.set(Some(spin.clone()));
     if !is_same_loop && has_used_time_slice(ctx) {
         return pause(ctx, SPIN_PAUSE_MAX);
     }
     // Threads that write to the same memory would otherwise wake each other while no time passes.
     let was_woken_in_vain = ctx.thread.was_pause_cut_short.get() && is_same_loop;
     if !was_woken_in_vain {
-        let may_pause_long = spin.period > LONG_LOOP_INSTRUCTIONS && !spin.may_hold_lock;
+        let may_pause_long = spin.is_long() && !spin.may_hold_lock;
         ctx.machine.watchdog.spinning.borrow_mut().insert(ctx.thread.tid, spin);
         if may_pause_long {
             return long_pause(ctx);

@@ -12,11 +12,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use host::{NoteKind, Rng};
 use syscalls::Sysno;
 
+use super::holds;
 use crate::abi::structs::{SigEvent, itimerspec, timespec};
 use crate::abi::time::TimeValue;
 use crate::abi::{Pid, Ptr, SysResult};
@@ -63,7 +65,7 @@ pub enum Decision {
     /// The thread stopped during a proof, and the stop has to be handled.
     Handle(Stop),
     /// The thread is in a loop that only another thread or a signal can end.
-    Spinning(SpinLoop),
+    Spinning(Rc<SpinLoop>),
     Preempt,
     /// Preempts the thread for about the time that it has really computed.
     LetTimePass(Duration),
@@ -138,7 +140,7 @@ pub struct Watchdog {
     /// later proofs start earlier.
     known_loops: RefCell<BTreeMap<u64, usize>>,
     /// The descheduled threads that wait for memory to change.
-    pub spinning: RefCell<BTreeMap<Pid, SpinLoop>>,
+    pub spinning: RefCell<BTreeMap<Pid, Rc<SpinLoop>>>,
     /// The real CPU time since the last syscall or proof on the host.
     unexplained_cpu_time: Cell<Duration>,
 }
@@ -241,16 +243,43 @@ impl Watchdog {
         Ok(decision)
     }
 
+    /// Checks whether a thread that was descheduled in `spin` is still spinning.
+    pub fn after_pause(&self, ctx: &Context, spin: Rc<SpinLoop>) -> io::Result<Decision> {
+        let space = ctx.process().address_space();
+        // `holds::step` does not pass the jump to a stub.
+        let has_jump = || spin.instructions.iter().any(|it| space.is_inside_jump(it + 1));
+        // Only a loop that takes a lock is both expensive to prove and limited to short pauses.
+        if !spin.is_long() || !spin.may_hold_lock || spin.has_counters || has_jump() {
+            return self.prove_again(ctx, spin.period);
+        }
+        if spin.has_new_input() {
+            // A proof from here would compare the undefined flags, which emulation does not model.
+            // The next tick starts one.
+            return Ok(Decision::Continue);
+        }
+        without_loop_breakpoints(ctx, || self.move_within(ctx, spin))
+    }
+
+    /// Stops the thread at another instruction of its loop, where it may not hold the lock. Nothing
+    /// that the loop reads has changed, so its proof still holds.
+    fn move_within(&self, ctx: &Context, spin: Rc<SpinLoop>) -> io::Result<Decision> {
+        let steps = holds::REAL_STEPS_MIN + self.rng.borrow_mut().below(spin.period as u64);
+        if let Some(stop) = charge::excluding(ctx, || holds::step(ctx, steps))? {
+            return Ok(Decision::Handle(stop));
+        }
+        // Another thread may have replaced the code.
+        if !spin.instructions.contains(&ctx.thread.tracee.registers()?.rip) {
+            return Ok(Decision::Continue);
+        }
+        spin.reread_inputs();
+        Ok(Decision::Spinning(spin))
+    }
+
     /// Checks whether a thread that is in a known loop of `period` instructions is spinning. The
     /// thread must be at the same point in every run.
-    pub fn prove_again(&self, ctx: &Context, period: usize) -> io::Result<Decision> {
-        let space = ctx.process().address_space();
-        space.loop_breakpoints.borrow_mut().disable(ctx.memory())?;
-        let decision = self.probe(ctx, Start::Deterministic, period + REPROOF_EXTRA_STEPS)?;
-        if !decision.is_exit() {
-            space.loop_breakpoints.borrow().enable(ctx.memory())?;
-        }
-        Ok(decision)
+    fn prove_again(&self, ctx: &Context, period: usize) -> io::Result<Decision> {
+        let step_budget = period + REPROOF_EXTRA_STEPS;
+        without_loop_breakpoints(ctx, || self.probe(ctx, Start::Deterministic, step_budget))
     }
 
     /// Tries to prove that the thread is spinning, in at most `step_budget` instructions.
@@ -269,7 +298,7 @@ impl Watchdog {
                 if let Some(jump) = spin.counter_jump {
                     on_counter_jump(ctx, jump, spin.period)?;
                 }
-                Decision::Spinning(spin)
+                Decision::Spinning(Rc::new(spin))
             }
         })
     }
@@ -328,6 +357,19 @@ impl Watchdog {
         let mut spinning = self.spinning.borrow_mut();
         spinning.extract_if(.., |_, spin| spin.has_new_input()).map(|(tid, _)| tid).collect()
     }
+}
+
+fn without_loop_breakpoints(
+    ctx: &Context,
+    examine: impl FnOnce() -> io::Result<Decision>,
+) -> io::Result<Decision> {
+    let space = ctx.process().address_space();
+    space.loop_breakpoints.borrow_mut().disable(ctx.memory())?;
+    let decision = examine()?;
+    if !decision.is_exit() {
+        space.loop_breakpoints.borrow().enable(ctx.memory())?;
+    }
+    Ok(decision)
 }
 
 /// Reports the jump, and sets a breakpoint that catches later waits in the loop.

@@ -166,6 +166,36 @@ static void spin_together(void) {
     puts("time has passed");
 }
 
+static pthread_mutex_t ring_mutex = PTHREAD_MUTEX_INITIALIZER;
+
+static void *scan_ring(void *unused) {
+    while (!flag) {
+        pthread_mutex_lock(&ring_mutex);
+        for (int slot = 0; slot < 150; slot++) assert(!ring[slot]);
+        pthread_mutex_unlock(&ring_mutex);
+        for (int slot = 150; slot < 300; slot++) assert(!ring[slot]);
+    }
+    return unused;
+}
+
+// A failed `trylock` changes no memory, so only a pause that ends by itself can free the mutex.
+static void contend_with_long_loop(void) {
+    pthread_t scanner;
+    pthread_create(&scanner, NULL, scan_ring, NULL);
+    int attempts = 0;
+    for (int round = 0; round < 20; round++) {
+        do {
+            usleep(25000);
+            attempts++;
+            assert(attempts < 200);
+        } while (round % 2 ? pthread_mutex_lock(&ring_mutex) : pthread_mutex_trylock(&ring_mutex));
+        pthread_mutex_unlock(&ring_mutex);
+    }
+    flag = 1;
+    pthread_join(scanner, NULL);
+    printf("%d attempts until %.9f\n", attempts, seconds(CLOCK_MONOTONIC));
+}
+
 static void wait_on_rdtsc(void) {
     unsigned long long start = __rdtsc();
     while (__rdtsc() - start < 300000000) {}
@@ -379,6 +409,7 @@ int main(int argc, char **argv) {
         {"slow", spin_slowly_and_count},
         {"ring", poll_ring},
         {"together", spin_together},
+        {"contend", contend_with_long_loop},
         {"rdtsc", wait_on_rdtsc},
         {"tsc_often", read_tsc_often},
         {"tsc_stub", use_redirected_tsc},

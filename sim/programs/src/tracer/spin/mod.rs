@@ -15,6 +15,7 @@ mod breakpoints;
 mod counters;
 mod trace;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -29,6 +30,8 @@ const ITERATION_QUANTUM: u64 = 1 << 28;
 /// The most instructions in an iteration of a counting loop. The limit is the same wherever in the
 /// loop a proof starts, so it cannot make one run differ from another.
 const COUNTING_PERIOD_MAX: usize = 1024;
+/// The proof of a longer loop costs much real time.
+const SHORT_PERIOD_MAX: usize = 400;
 
 /// Where a proof starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,19 +67,34 @@ pub struct SpinLoop {
     pub instructions: BTreeSet<u64>,
     /// The number of instructions that one iteration executes.
     pub period: usize,
+    pub has_counters: bool,
     pub counter_jump: Option<CounterJump>,
     /// Whether the thread may have been stopped while it holds a lock that each iteration takes.
     pub may_hold_lock: bool,
     memory: Memory,
     /// The memory that the loop reads, by address and length, with its current content.
-    inputs: BTreeMap<(u64, usize), Option<Vec<u8>>>,
+    inputs: RefCell<Inputs>,
 }
 
+type Inputs = BTreeMap<(u64, usize), Option<Vec<u8>>>;
+
 impl SpinLoop {
+    pub fn is_long(&self) -> bool {
+        self.period > SHORT_PERIOD_MAX
+    }
+
     /// Whether memory that the loop reads has changed since the thread was stopped.
     pub fn has_new_input(&self) -> bool {
-        let mut inputs = self.inputs.iter();
+        let inputs = self.inputs.borrow();
+        let mut inputs = inputs.iter();
         inputs.any(|((address, len), old)| self.memory.read_bytes(*address, *len).ok() != *old)
+    }
+
+    /// Records that the thread has been stopped at another instruction of the loop.
+    pub fn reread_inputs(&self) {
+        for ((address, len), content) in self.inputs.borrow_mut().iter_mut() {
+            *content = self.memory.read_bytes(*address, *len).ok();
+        }
     }
 }
 
@@ -120,8 +138,9 @@ fn prove_and_stop(
     let content = |(address, len)| ((address, len), memory.read_bytes(address, len).ok());
     Ok(SpinLoop {
         instructions: iteration.steps.iter().map(|step| step.instruction.ip()).collect(),
-        inputs: iteration.ranges_read().into_iter().map(content).collect(),
+        inputs: RefCell::new(iteration.ranges_read().into_iter().map(content).collect()),
         period,
+        has_counters,
         counter_jump,
         may_hold_lock: iteration.has_atomic_change,
         memory,
