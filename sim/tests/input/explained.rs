@@ -48,10 +48,12 @@ fn terms_commands_and_qualified_keys_are_explained() {
         ("cluster.config.heartbeat", &["node `store`"]),
         ("p5..p95", &["heading or column"]),
         ("kv_write", &["Vacuous if"]),
-        ("redis", &["redis scenario"]),
     ] {
         dir.run_wavetank(&format!("explain {query}")).assert_exit_and_phrases(0, phrases);
     }
+    let suite = crate::program::run_without_redis(&dir.0, &["explain", "redis"]);
+    let text = String::from_utf8_lossy(&suite.stdout);
+    assert!(suite.status.success() && text.contains("redis   scenario"), "{suite:?}");
     assert!(!dir.run_wavetank("explain ci.seeds").raw_text.contains("heading"));
     dir.run_wavetank("explain check.min_ack").assert_exit_and_phrases(64, &["`min_acks`"]);
 }

@@ -135,6 +135,7 @@ fn first_scenario_of_the_manual_injects_two_faults() {
 fn files_in_the_manual_are_accepted() {
     let path = scratch_dir("manual_files").join("mine.toml").display().to_string();
     let out = scratch_dir("manual_study").display().to_string();
+    let stand_ins = scratch_dir("manual_programs");
     let mut file_count = 0;
     for (name, page) in pages::read_doc_pages(project_root()) {
         for block in pages::code_blocks(&page, "toml") {
@@ -148,7 +149,7 @@ fn files_in_the_manual_are_accepted() {
             };
             file_count += 1;
             fs::write(&path, block).unwrap();
-            let output = run_wavetank(command);
+            let output = program::run_without_redis(&stand_ins, command);
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }

@@ -4,6 +4,7 @@
 //! hand.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -52,6 +53,21 @@ pub fn build_example(name: &str) -> PathBuf {
 /// Runs `wavetank` in the project root.
 pub fn run_wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
     wavetank_command(project_root(), arguments)
+        .output()
+        .expect("the program was built with the tests")
+}
+
+/// Like `run_wavetank`, for a command that loads a scenario of redis and does not run it. Loading
+/// looks up the programs, which the quick tier does not require, so `dir` gets stand-ins for them.
+pub fn run_without_redis(dir: &Path, arguments: &[&str]) -> Output {
+    for name in ["redis-server", "redis-cli"] {
+        fs::write(dir.join(name), "#!/bin/sh\nexit 1\n").expect("a stand-in can be written");
+        fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o755))
+            .expect("a stand-in can be made executable");
+    }
+    let path = std::env::var("PATH").unwrap_or_default();
+    wavetank_command(project_root(), arguments)
+        .env("PATH", format!("{}:{SYSTEM_PATH}:{path}", dir.display()))
         .output()
         .expect("the program was built with the tests")
 }
