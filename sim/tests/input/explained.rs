@@ -9,7 +9,7 @@ use std::fs;
 
 use kernel::doc::TomlDoc;
 
-use crate::program::{project_root, run_wavetank};
+use crate::program::{project_root, run_wavetank, run_with_fake_redis};
 use crate::test_dir::TestDir;
 
 #[test]
@@ -51,9 +51,10 @@ fn terms_commands_and_qualified_keys_are_explained() {
     ] {
         dir.run_wavetank(&format!("explain {query}")).assert_exit_and_phrases(0, phrases);
     }
-    let suite = crate::program::run_without_redis(&dir.0, &["explain", "redis"]);
+    let suite = run_with_fake_redis(&dir.0, &["explain", "redis"]);
     let text = String::from_utf8_lossy(&suite.stdout);
-    assert!(suite.status.success() && text.contains("redis   scenario"), "{suite:?}");
+    assert!(suite.status.success(), "{suite:?}");
+    assert!(text.lines().any(|line| line.split_whitespace().eq(["redis", "scenario"])), "{text}");
     assert!(!dir.run_wavetank("explain ci.seeds").raw_text.contains("heading"));
     dir.run_wavetank("explain check.min_ack").assert_exit_and_phrases(64, &["`min_acks`"]);
 }

@@ -149,7 +149,7 @@ fn files_in_the_manual_are_accepted() {
             };
             file_count += 1;
             fs::write(&path, block).unwrap();
-            let output = program::run_without_redis(&stand_ins, command);
+            let output = program::run_with_fake_redis(&stand_ins, command);
             assert!(output.status.success(), "{name}: {output:?}\n{block}");
         }
     }

@@ -59,7 +59,7 @@ pub fn run_wavetank<S: AsRef<str>>(arguments: &[S]) -> Output {
 
 /// Like `run_wavetank`, for a command that loads a scenario of redis and does not run it. Loading
 /// looks up the programs, which the quick tier does not require, so `dir` gets stand-ins for them.
-pub fn run_without_redis(dir: &Path, arguments: &[&str]) -> Output {
+pub fn run_with_fake_redis(dir: &Path, arguments: &[&str]) -> Output {
     for name in ["redis-server", "redis-cli"] {
         fs::write(dir.join(name), "#!/bin/sh\nexit 1\n").expect("a stand-in can be written");
         fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o755))
