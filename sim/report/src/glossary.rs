@@ -93,7 +93,8 @@ pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     ),
     (
         "passes",
-        "The plan no longer fails: the bug is fixed, and the plan is now a regression test.",
+        "The plan no longer fails. If it has anchors, a search has reached its situation, and \
+         the checks held.",
     ),
     ("caught", "The plan's injected bug was detected, as expected."),
     (
@@ -103,8 +104,9 @@ pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     ),
     (
         "missed",
-        "The code or the scenario has changed, and the plan's faults no longer trigger its \
-         injected bug. Run `shrink` on a seed again.",
+        "The code or the scenario has changed, and no run reaches the plan's situation, so the \
+         sweep exits with 6. For a plan with an injected bug it is only a warning, which also \
+         means that the bug did not show. Run `shrink` on a seed again, or delete the plan.",
     ),
     (
         "unreadable",

@@ -39,6 +39,7 @@ pub mod origin;
 mod preflight;
 mod program_files;
 pub mod replay;
+mod replayer;
 pub mod result;
 pub mod saved_plans;
 
@@ -56,6 +57,8 @@ pub mod verify;
 mod worker;
 
 // For the other crates of this workspace. These modules may change with any version.
+#[doc(hidden)]
+pub mod anchored;
 #[doc(hidden)]
 #[cfg(feature = "full")]
 pub mod breakpoint;
@@ -87,6 +90,8 @@ pub mod loss_cause;
 pub mod parallel;
 #[doc(hidden)]
 pub mod result_store;
+#[doc(hidden)]
+pub mod root_cause;
 #[doc(hidden)]
 #[cfg(feature = "full")]
 pub mod storm;

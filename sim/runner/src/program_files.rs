@@ -255,13 +255,24 @@ impl ProgramFiles {
         }
     }
 
-    /// Replaces the files by those of the sweeps in `dirs`.
+    /// Replaces the files by those of the sweeps in `dirs`. They must agree on the files of the project,
+    /// or they have tested different programs. Those of the system may differ between machines.
     pub(crate) fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
         self.clear()?;
         for dir in dirs {
             for (access, states) in ProgramFiles::read(dir)?.stored.files {
                 let known = self.stored.files.entry(access).or_default();
                 for (path, state) in states {
+                    if access == Access::Read
+                        && known.get(&path).is_some_and(|it| it.is_other_file(&state))
+                    {
+                        let text = format!(
+                            "cannot be merged with the others, because its programs have read another {path}"
+                        );
+                        if Path::new(&path).starts_with(&self.stored.working_directory) {
+                            return Err(Error::invalid_at(dir, text));
+                        }
+                    }
                     known.entry(path).and_modify(|it| it.merge(&state)).or_insert(state);
                 }
             }

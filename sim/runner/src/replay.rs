@@ -3,13 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use seed::internal::FinalLoss;
 use seed::outcome::{Outcome, exit};
 use seed::plan::{ExpectedOutcome, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::Serialize;
 
+use crate::anchored::SearchReport;
 use crate::changes::RunOverrides;
 use crate::costs::COSTS_KEY;
 use crate::error::Error;
@@ -93,16 +93,13 @@ pub fn save_plan_or_divert(
     let mut overrides = RunOverrides { interleaving: best.case.weave, ..overrides.clone() };
     let expect =
         build_expect_table(root, &overrides, &result.scenario, &result.failure, &best.digest)?;
-    let mut plan = Plan { expect: Some(expect), ..best.case.plan.clone() };
-    if FinalLoss::of_plan(&plan).is_none() {
-        result.final_loss.record_in(&mut plan);
-    }
+    let plan = result.plan(expect);
     let mut path = saved_plans::choose_plan_path(root, &plan, directory)?;
     if elsewhere.is_some() && root.join(&path).exists() {
         path = saved_plans::choose_plan_path(root, &plan, elsewhere)?;
     }
     let file = std::path::absolute(root.join(&path)).map_err(|error| Error::io(&path, &error))?;
-    write_atomically(&file, &plan.to_toml())?;
+    write_atomically(&file, &plan.to_toml_with_anchors(result.anchors.as_ref()))?;
     overrides.plan_path = Some(relative_to_cwd(&file).into());
     Ok(SavedPlan { path, replay_options: overrides })
 }
@@ -118,6 +115,7 @@ pub struct ReplayComparison {
     here: RunProvenance,
     same_origin: bool,
     reproduced: bool,
+    search: Option<SearchReport>,
 }
 
 impl ReplayComparison {
@@ -145,11 +143,20 @@ impl ReplayComparison {
         };
         let here = RunProvenance::current(scenario);
         let same_origin = recorded == here;
-        Some(ReplayComparison { what, recorded, here, same_origin, reproduced })
+        Some(ReplayComparison { what, recorded, here, same_origin, reproduced, search: None })
+    }
+
+    /// Adds what the search around the plan's anchors has done.
+    #[doc(hidden)]
+    pub fn with_search(self, search: Option<SearchReport>) -> ReplayComparison {
+        ReplayComparison { search, ..self }
     }
 
     /// Returns a warning for the user if the failure did not recur.
     pub fn not_reproduced_warning(&self) -> Option<String> {
+        if let Some(search) = &self.search {
+            return (!search.has_failed).then(|| format!("the plan {search}\n"));
+        }
         (!self.reproduced).then(|| self.recorded.not_reproduced_warning(&self.what, &self.here))
     }
 }

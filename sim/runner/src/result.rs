@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::aimed_run::AimedRun;
 use crate::external_programs::FileAccesses;
+use crate::sweep::examination::ExaminedRun;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -81,6 +82,9 @@ pub struct SeedResult {
     /// stored apart from the results.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) files_read: FileAccesses,
+    /// The cause of its failure, if the sweep has asked for it. It is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) examined: Option<ExaminedRun>,
 }
 
 /// The evidence and bookkeeping of a seed that ran.
@@ -330,6 +334,7 @@ impl SeedResult {
             aimed: None,
             measured_costs: None,
             files_read: Vec::new(),
+            examined: None,
         }
     }
 

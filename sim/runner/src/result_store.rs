@@ -89,19 +89,12 @@ impl ResultFile {
         Ok(())
     }
 
-    /// Atomically replaces the file's contents with `lines`.
-    pub fn replace_lines(&mut self, lines: &LinesBySeed) -> Result<(), Error> {
-        write_atomically_with(&self.path, |out| {
-            lines.values().try_for_each(|line| out.write_all(add_checksum(line).as_bytes()))
-        })
-    }
-
     /// Sorts the file by seed and drops duplicate and corrupt lines, if necessary. Only one line is
     /// in memory at a time.
     pub fn compact(&mut self) -> Result<(), Error> {
         let to_error = |e| Error::io(&self.path, &e);
         let file = File::open(&self.path).map_err(to_error)?;
-        let (spans, is_compact) = index_lines_by_seed(&file).map_err(to_error)?;
+        let LineIndex { spans, is_compact, .. } = index_lines_by_seed(&file).map_err(to_error)?;
         if is_compact {
             return Ok(());
         }
@@ -123,22 +116,29 @@ impl ResultFile {
 /// The offset and length of a line, in bytes.
 type LineSpan = (u64, usize);
 
-/// Returns the span of each seed's last valid line, and whether the file consists of exactly these
-/// lines in seed order.
-fn index_lines_by_seed(file: &File) -> io::Result<(BTreeMap<u64, LineSpan>, bool)> {
+/// Where the results are in a file.
+pub(crate) struct LineIndex {
+    /// The last valid line of each seed.
+    pub spans: BTreeMap<u64, LineSpan>,
+    pub corrupt_count: usize,
+    /// Whether the file consists of exactly these lines, in seed order.
+    is_compact: bool,
+}
+
+pub(crate) fn index_lines_by_seed(file: &File) -> io::Result<LineIndex> {
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
-    let mut spans = BTreeMap::new();
+    let mut index = LineIndex { spans: BTreeMap::new(), corrupt_count: 0, is_compact: true };
     let mut at = 0;
-    let mut is_compact = true;
     while reader.read_until(b'\n', &mut line)? > 0 {
         let seed = parse_checksummed_lines(&line, |(seed, _)| Some(seed)).0.pop();
-        is_compact &= seed > spans.keys().next_back().copied();
-        spans.extend(seed.map(|seed| (seed, (at, line.len()))));
+        index.is_compact &= seed > index.spans.keys().next_back().copied();
+        index.corrupt_count += usize::from(seed.is_none());
+        index.spans.extend(seed.map(|seed| (seed, (at, line.len()))));
         at += line.len() as u64;
         line.clear();
     }
-    Ok((spans, is_compact))
+    Ok(index)
 }
 
 /// Takes an exclusive lock on a directory.

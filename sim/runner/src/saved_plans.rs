@@ -13,9 +13,11 @@
 //! - If the envelope still matches, a plan that does not fail indicates nondeterminism. Its status
 //!   is `escaped` or `passes`, and the sweep exits with 4. A plan for external programs may pass,
 //!   because the fix can be in a library or module, which the envelope does not cover.
-//! - If it does not match, the same fault times may narrowly miss the bug, so the plan is also
-//!   tried under other interleavings. A real failure `passes` only if it reproduces under none of
-//!   them. Such plans share a budget of extra runs, so that many of them do not delay a sweep.
+//! - If it does not match, the same fault times may narrowly miss the bug. A plan with anchors is then
+//!   [searched](crate::anchored) for. If no run reaches its situation, it is `missed`, and the sweep
+//!   exits with 6.
+//! - A plan without anchors is tried under other interleavings instead, and `passes` only if it
+//!   reproduces under none of them. Such plans share a budget of extra runs, so that many of them do not delay a sweep.
 //! - A plan with an injected bug is `missed` if no interleaving triggers the bug. This does not
 //!   show that the check is broken, so the sweep does not fail; shrink a new seed.
 //! - A plan that uses a name or host that no longer exists is `unreadable`, and the reason is
@@ -36,20 +38,29 @@ use host::text::shell_quote;
 use seed::digest::Digest;
 use seed::doc::{SettingsReader, TomlDoc};
 use seed::history::Trace;
-use seed::outcome::{Outcome, exit};
+use seed::internal::RunError;
+use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
 use seed::plan::{ExpectedOutcome, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Serialize, Serializer};
 
+use crate::anchored::{
+    AnchoredPlan, AnchoredSearch, Anchors, SearchOutcome, SearchReport, anchor_failure,
+};
 use crate::changes::{RunOverrides, split_setting};
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::{sanitise_file_name, write_atomically};
 use crate::origin::RunProvenance;
 use crate::parallel::run_until;
+use crate::replayer::Replayer;
+use crate::result::SeedResult;
+use crate::root_cause::{difference, examine};
+use crate::seeds::Shard;
 use crate::session::{Session, save_costs_of_run};
 use crate::shrink::FailureIdentity as Kind;
+use crate::sweep::{SweepTally, WorkerConfig};
 
 /// The directory of saved plans, relative to the project root.
 const SAVED_PLANS_DIR: &str = "faults/plans";
@@ -118,6 +129,9 @@ pub struct PlanReplayReport {
     pub code: i32,
     /// The command that replays the plan.
     pub again: String,
+    /// What the search around the plan's anchors has done, if there was one.
+    #[doc(hidden)]
+    pub search: Option<SearchReport>,
 }
 
 /// Replays the saved plans of a scenario, in file name order. If `renew` is set, updates the
@@ -128,16 +142,22 @@ pub fn replay_saved_plans(
     scenario: &Scenario,
     renew: bool,
 ) -> Result<Vec<PlanReplayReport>, Error> {
-    replay_saved_plans_within(session, scenario_name, scenario, renew, Duration::MAX)
+    let tally = SweepTally::default();
+    let settings = PlanReplaySettings::of_sweep(&tally, &WorkerConfig::default(), scenario);
+    replay_saved_plans_with(
+        session,
+        scenario_name,
+        scenario,
+        PlanReplaySettings { renews: renew, ..settings },
+    )
 }
 
-/// Like [`replay_saved_plans`], but returns an error if a run exceeds `timeout` of wall time.
-pub(crate) fn replay_saved_plans_within(
+/// Like [`replay_saved_plans`], with the settings of a sweep.
+pub(crate) fn replay_saved_plans_with(
     session: &Session,
     scenario_name: &str,
     scenario: &Scenario,
-    renew: bool,
-    timeout: Duration,
+    settings: PlanReplaySettings<'_>,
 ) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
     let prefix = format!("{}-", sanitise_file_name(&scenario.name));
@@ -149,14 +169,20 @@ pub(crate) fn replay_saved_plans_within(
         }
     }
     files.sort();
-    let plans: Vec<_> = files.iter().map(|f| session.load_plan(&root.join(f), scenario)).collect();
-    let failures = plans.iter().flatten().filter_map(|plan| plan.expect.as_ref());
+    let load = |file: &PathBuf| session.load_anchored_plan(&root.join(file), scenario);
+    let plans: Vec<_> = files.iter().map(load).collect();
+    let unanchored = plans.iter().flatten().filter(|it| it.anchors.is_none());
+    let failures = unanchored.filter_map(|it| it.plan.expect.as_ref());
     let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
-    let policy = PlanReplaySettings { renew_envelopes: renew, real_failure_plan_count, timeout };
+    let policy = PlanReplaySettings { real_failure_plan_count, ..settings };
     let mut replayed = Vec::new();
-    for (file, plan) in files.into_iter().zip(plans) {
+    for (index, (file, plan)) in (0..).zip(files.into_iter().zip(plans)) {
+        let is_of_other_shard = index % policy.shard.shard_count != policy.shard.number - 1;
+        if is_of_other_shard && plan.as_ref().is_ok_and(|it| it.anchors.is_some()) {
+            continue;
+        }
         let run = plan.and_then(|plan| {
-            let expect = plan.expect.clone();
+            let expect = plan.plan.expect.clone();
             expect
                 .map(|expect| {
                     replay_saved_plan(session, scenario_name, file.clone(), plan, &expect, policy)
@@ -180,11 +206,31 @@ pub(crate) fn replay_saved_plans_within(
 
 /// The settings shared by all replays of a sweep.
 #[derive(Clone, Copy)]
-struct PlanReplaySettings {
-    renew_envelopes: bool,
-    /// The number of plans without an injected bug.
-    real_failure_plan_count: u64,
-    timeout: Duration,
+pub(crate) struct PlanReplaySettings<'a> {
+    /// Whether plans that still fail are rewritten for this build.
+    pub renews: bool,
+    /// The shards of a sweep divide the anchored plans among them, because a search costs many runs.
+    pub shard: Shard,
+    /// The number of plans without an injected bug or anchors.
+    pub real_failure_plan_count: u64,
+    /// The wall time limit of a run.
+    pub timeout: Duration,
+    pub jobs: usize,
+    /// The empty tally of the sweep, which has the known failures.
+    pub tally: &'a SweepTally,
+}
+
+impl<'a> PlanReplaySettings<'a> {
+    pub fn of_sweep(tally: &'a SweepTally, workers: &WorkerConfig, scenario: &Scenario) -> Self {
+        PlanReplaySettings {
+            renews: false,
+            shard: Shard::default(),
+            real_failure_plan_count: 0,
+            timeout: workers.timeout_for(scenario),
+            jobs: workers.jobs,
+            tally,
+        }
+    }
 }
 
 /// Reports a plan that cannot be run as `unreadable` if its envelope is stale. Otherwise the plan
@@ -224,7 +270,17 @@ fn stale_plan_result_or_error(
     );
     let status = PlanReplayStatus::TooStaleToRun;
     let why = Some(error.message);
-    Ok(PlanReplayReport { file, status, stale, renewed: false, check, why, code: exit::OK, again })
+    Ok(PlanReplayReport {
+        file,
+        status,
+        stale,
+        renewed: false,
+        check,
+        why,
+        code: exit::OK,
+        again,
+        search: None,
+    })
 }
 
 /// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
@@ -256,14 +312,47 @@ impl PlanReplayer<'_> {
         let is_late = || started.elapsed() >= self.timeout;
         let run = run_until(&self.scenario, self.session.registry, &options, &is_late)
             .map_err(|why| Error::invalid_at(self.plan_path, why))?;
-        run.map(|run| run.outcome).ok_or_else(|| {
-            let text = format!(
-                "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
-                 a node may loop without awaiting",
-                self.plan_path.display(),
-                self.timeout
-            );
-            Error::new(exit::LIMIT, text)
+        run.map(|run| run.outcome).ok_or_else(|| self.timeout_error())
+    }
+
+    fn timeout_error(&self) -> Error {
+        let text = format!(
+            "{}: the saved plan is still running after {:?} of wall time (--seed-timeout); \
+             a node may loop without awaiting",
+            self.plan_path.display(),
+            self.timeout
+        );
+        Error::new(exit::LIMIT, text)
+    }
+
+    /// Searches around the anchors, unless the plan fails as it is.
+    fn search(
+        &self,
+        anchors: &Anchors,
+        settings: PlanReplaySettings<'_>,
+    ) -> Result<Option<(SearchOutcome, SearchReport)>, Error> {
+        // Varied runs meet other bugs too. A known one must not turn the test of a fixed one red.
+        let is_excused = |replayer: &Replayer<'_>, options: &Options, run: &OutcomeWithEvidence| {
+            let result = SeedResult::of(run);
+            if !settings.tally.excuses(&result, None) {
+                return Ok(false);
+            }
+            let cause = examine(replayer, &self.scenario, options, run)?;
+            let may_be_own = self.is_expected_failure(&run.outcome)
+                && anchors.cause.as_ref().is_none_or(|own| difference(own, &cause).is_none());
+            Ok(!may_be_own && settings.tally.excuses(&result, Some(&cause)))
+        };
+        let search = AnchoredSearch {
+            scenario: &self.scenario,
+            registry: self.session.registry,
+            options: &self.options,
+            anchors,
+            jobs: settings.jobs,
+            run_timeout: self.timeout,
+        };
+        search.run_excusing(&|| false, &is_excused).map_err(|error| match error {
+            RunError::Cancelled { .. } => self.timeout_error(),
+            error => Error::invalid_at(self.plan_path, error),
         })
     }
 
@@ -322,9 +411,9 @@ fn replay_saved_plan(
     session: &Session,
     scenario_name: &str,
     file: PathBuf,
-    plan: Plan,
+    AnchoredPlan { mut plan, mut anchors }: AnchoredPlan,
     expected_failure: &ExpectedOutcome,
-    policy: PlanReplaySettings,
+    policy: PlanReplaySettings<'_>,
 ) -> Result<PlanReplayReport, Error> {
     let mut overrides = RunOverrides {
         settings: expected_failure.sets.iter().filter_map(|set| split_setting(set)).collect(),
@@ -341,10 +430,10 @@ fn replay_saved_plan(
     let seed = plan.seed.or(Some(0));
     let options = session.run_options(&scenario, seed, &overrides, Trace::Off);
     let options = options.map_err(|why| Error::invalid_at(&file, why))?;
-    let options = Options { plan: Some(plan.clone()), ..options };
+    let options = Options { plan: Some(plan.clone()), branch: plan.branch, ..options };
     let current = current_dependency_hashes(&session.project_root(), &scenario)?;
     let stale = changed_dependencies(&expected_failure.envelope, &current);
-    let replayer = PlanReplayer {
+    let mut replayer = PlanReplayer {
         session,
         plan_path: &file,
         scenario,
@@ -352,28 +441,42 @@ fn replay_saved_plan(
         expected_failure,
         timeout: policy.timeout,
     };
-    let (outcome, interleaving) = replayer.try_reproduce(extra_interleaving_count(
-        expected_failure,
-        !stale.is_empty(),
-        policy.real_failure_plan_count,
-    ))?;
-    let reproduced = replayer.is_expected_failure(&outcome);
-    let failed = Kind::of(&outcome, &replayer.scenario);
-    let status = match (reproduced, expected_failure.plants.is_empty(), &failed) {
+    // The envelope does not cover the libraries and modules that a program loads.
+    let may_have_changed = !stale.is_empty() || has_external_programs(&replayer.scenario);
+    let searched = anchors.as_ref().filter(|_| may_have_changed);
+    let (found, search) =
+        searched.map(|it| replayer.search(it, policy)).transpose()?.flatten().unzip();
+    let has_held = matches!(found, Some(SearchOutcome::Holds | SearchOutcome::Unreached));
+    let is_unreached = matches!(found, Some(SearchOutcome::Unreached));
+    let (outcome, interleaving) = match found {
+        Some(SearchOutcome::Fails(options) | SearchOutcome::FailsOtherwise(options)) => {
+            replayer.options = *options;
+            (replayer.run_with_interleaving(replayer.options.weave)?, replayer.options.weave)
+        }
+        _ if anchors.is_some() => replayer.try_reproduce(0)?,
+        _ => replayer.try_reproduce(extra_interleaving_count(
+            expected_failure,
+            !stale.is_empty(),
+            policy.real_failure_plan_count,
+        ))?,
+    };
+    // If the search has found nothing, a failure of the exact replay is a known one.
+    let failed = Kind::of(&outcome, &replayer.scenario).filter(|_| !has_held);
+    let reproduced = failed.is_some() && replayer.is_expected_failure(&outcome);
+    let is_real = expected_failure.plants.is_empty();
+    let status = match (reproduced, is_real, &failed) {
         (true, true, _) => PlanReplayStatus::Fails,
         (true, false, _) => PlanReplayStatus::BugCaught,
         (false, true, Some(_)) => PlanReplayStatus::FailsOtherwise,
-        (false, true, None) => PlanReplayStatus::Passes,
+        (false, true, None) if !is_unreached => PlanReplayStatus::Passes,
         (false, false, _) if stale.is_empty() => PlanReplayStatus::BugNoLongerCaught,
-        (false, false, _) => PlanReplayStatus::BugNotTriggered,
+        (false, ..) => PlanReplayStatus::BugNotTriggered,
     };
     let code = match status {
         PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise => outcome.exit_code(),
-        // The envelope does not cover the libraries and modules that a program loads.
-        PlanReplayStatus::Passes if has_external_programs(&replayer.scenario) => exit::OK,
-        PlanReplayStatus::Passes | PlanReplayStatus::BugNoLongerCaught if stale.is_empty() => {
-            exit::NONDETERMINISM
-        }
+        PlanReplayStatus::BugNotTriggered if is_real => exit::VACUOUS,
+        PlanReplayStatus::Passes if !may_have_changed => exit::NONDETERMINISM,
+        PlanReplayStatus::BugNoLongerCaught => exit::NONDETERMINISM,
         _ => exit::OK,
     };
     let costs = if code == exit::OK {
@@ -381,21 +484,39 @@ fn replay_saved_plan(
     } else {
         save_costs_of_run(session, &replayer.scenario, outcome.seed, &outcome.digest)?
     };
-    let renewed = policy.renew_envelopes && !stale.is_empty() && reproduced;
+    let renewed = policy.renews && (!stale.is_empty() || search.is_some()) && reproduced;
     if renewed {
-        let expect = ExpectedOutcome {
+        let expect = Some(ExpectedOutcome {
             weave: interleaving,
             digest: outcome.digest,
             envelope: current,
             ..expected_failure.clone()
-        };
-        let plan = Plan { expect: Some(expect), ..plan };
-        write_atomically(&session.project_root().join(&file), &plan.to_toml())?;
+        });
+        plan = Plan { expect, ..replayer.options.plan.clone().unwrap_or(plan) };
+        if anchors.is_some() {
+            let PlanReplayer { scenario, options, .. } = &replayer;
+            let found = anchor_failure(
+                scenario,
+                session.registry,
+                options,
+                plan.clone(),
+                policy.jobs,
+                &|| false,
+            );
+            anchors = found.anchors;
+        }
+        write_atomically(
+            &session.project_root().join(&file),
+            &plan.to_toml_with_anchors(anchors.as_ref()),
+        )?;
     }
     let check = match (status, failed) {
         (PlanReplayStatus::FailsOtherwise, Some(kind)) => kind.check,
         _ => expected_failure.check.clone(),
     };
+    // `run` repeats a search from the recorded interleaving.
+    let interleaving =
+        if search.is_some() && !renewed { expected_failure.weave } else { interleaving };
     (overrides.plan_path, overrides.interleaving) = (Some(file.clone()), interleaving);
     // Interleaving 0 is omitted from the command, so the plan's recorded interleaving would
     // otherwise apply.
@@ -406,7 +527,7 @@ fn replay_saved_plan(
         shell_quote(scenario_name),
         overrides.with_costs(costs.as_deref()).to_shell_arguments()
     );
-    Ok(PlanReplayReport { file, status, stale, renewed, check, why: None, code, again })
+    Ok(PlanReplayReport { file, status, stale, renewed, check, why: None, code, again, search })
 }
 
 /// Returns the saved plans' contribution to a sweep's exit code.

@@ -14,6 +14,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use crate::anchored::AnchoredPlan;
 use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::costs::{attach_stored_costs, save_costs_in};
@@ -153,16 +154,26 @@ impl Session {
 
     /// Reads a plan file. It is an error if the plan names a different scenario.
     pub fn load_plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
+        self.load_anchored_plan(path, scenario).map(|it| it.plan)
+    }
+
+    /// Like [`Session::load_plan`], with the plan's anchors.
+    #[doc(hidden)]
+    pub fn load_anchored_plan(
+        &self,
+        path: &Path,
+        scenario: &Scenario,
+    ) -> Result<AnchoredPlan, Error> {
         let name = path.display().to_string();
         let text = text::read_text_file(path)?;
-        let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
-        let plan = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
+        let plan = Plan::parse_with_anchors(&name, &text, self.registry, scenario.cluster.hosts);
+        let (plan, anchors) = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
         match &plan.scenario {
             Some(of) if *of != scenario.name => Err(Error::invalid_data(format!(
                 "{name}: plan.scenario: the plan is for scenario `{of}`, not `{}`",
                 scenario.name
             ))),
-            _ => Ok(plan),
+            _ => Ok(AnchoredPlan { plan, anchors }),
         }
     }
 

@@ -59,6 +59,7 @@ mod config;
 pub mod coverage;
 mod directory;
 mod envelope;
+pub(crate) mod examination;
 mod frequency;
 pub mod kind;
 #[doc(hidden)]
@@ -79,9 +80,13 @@ pub(crate) mod worker;
 
 pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedListFile, SweepConfig};
 pub use merge::merge_sweeps;
+#[doc(hidden)]
+pub use merge::{Merge, plan_merges};
 pub use other_build::BuildMismatch;
 pub use outcome::{MissingSweepPart, SweepResult};
 pub use run::{LockedSweep, Sweep, SweepHandle};
+#[doc(hidden)]
+pub use runner::default_seed_timeout;
 pub use runner::{PeakUsage, SeedIsolation, WorkerConfig};
 pub use spec::ScenarioRunSpec;
 pub use state::SweepEvent;

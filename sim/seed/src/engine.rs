@@ -12,6 +12,7 @@ mod cut_off;
 mod faults;
 mod long_load;
 mod phases;
+pub(crate) mod placement;
 mod service;
 mod stall;
 mod supervision;
@@ -49,6 +50,7 @@ use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, GuessEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use clients::RunningClients;
 use long_load::LoadLimit;
+use placement::{NodeMapping, Placement};
 use stall::SuspectedDeadlock;
 use supervision::Startup;
 
@@ -106,6 +108,8 @@ pub(crate) struct EngineConfig {
     /// The numbers of the clients that run in the load phase.
     pub load_clients: Vec<usize>,
     pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
+    /// Empty, or one for each entry of `fault_plan`, whose own times then do not count.
+    pub placements: Vec<Placement>,
     pub boot_phase_ns: Time,
     /// What the boot phase waits for on each node, besides `boot_phase_ns`.
     pub readiness_conditions: Vec<Option<ReadinessCondition>>,
@@ -176,6 +180,8 @@ impl EngineConfig {
 #[derive(Default)]
 pub(crate) struct EngineReport {
     pub fired_faults: Vec<(usize, FiredFault)>,
+    /// The leader when each of `fired_faults` fired.
+    pub leaders_at_faults: Vec<Option<usize>>,
     /// The plan entries whose target hosts were all down when they fired.
     pub entries_fired_on_down_hosts: BTreeSet<usize>,
     /// What survived the final power loss, on the hosts that had anything to lose.
@@ -266,6 +272,7 @@ pub(crate) struct Engine {
     original_plan_len: usize,
     armed_plan_entries: std::ops::Range<usize>,
     active_faults: Vec<(usize, Vec<usize>)>,
+    node_mapping: NodeMapping,
     clients: RunningClients,
     startup: Startup,
     report: EngineReport,
@@ -304,8 +311,10 @@ impl Engine {
                 world.env.scheduler.schedule(at, EngineEvent::AdvancePhase);
             }
         }
+        let node_count = run_handle.world().env.hosts.node_indices().len();
         Engine {
             run_handle,
+            node_mapping: NodeMapping::identity(node_count),
             phase: RunPhase::Boot,
             phase_name: "boot",
             load_started_at: 0,

@@ -259,6 +259,7 @@ impl History {
             self.host_roles[host] = Some(role);
             self.role_since[host] = now;
             self.had_leader |= role.word == "leader";
+            world.env.sites.on_role(host, role.word == "leader");
             world.env.series.on_roles(now, role, &self.host_roles[world.env.hosts.node_indices()]);
             world.env.trace(|tracer| tracer.on_role(host, role, &self.host_roles));
         }

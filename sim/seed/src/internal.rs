@@ -13,7 +13,9 @@ pub use crate::critical_path::{
     BusyThread, Lapse, LapseKind, OperationShares, Place, Queue, Share, Shares, TimeBreakdown, Wait,
 };
 pub use crate::death::{Death, DeathCause};
+pub use crate::engine::placement::{PlacedVisit, Placement};
 pub use crate::escape::report_escape;
+pub use crate::failure_cause::{FailureCause, FaultFamily};
 pub use crate::fault::properties::{Facility, FaultProperties, Onset};
 pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
@@ -22,6 +24,7 @@ pub use crate::panics::{
     exit_process, is_node_code_running, locate_caught_panics, propagate_caught_panic,
     restore_panic_hook,
 };
+pub use crate::plan::anchors::{Anchor, Anchors, SiteAnchor};
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
 pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
@@ -30,7 +33,7 @@ pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{
     aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
     costs_of_seed, costs_path, explicit_settings, groups_by_host, node_settings, with_costs,
-    with_sites, workload_settings,
+    with_final_fault, with_placements, with_sites, with_visits, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;
@@ -38,7 +41,7 @@ pub use crate::series::{
     DirectoryPeak, OperationClass, Quantity, RunSeries, SPARKLINE_LEVELS, Series, SeriesRecorder,
     SeriesUnit,
 };
-pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
+pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind, path_pattern, site_stem};
 pub use crate::trigger::TriggerSource;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};
 pub use run_error::RunError;

@@ -67,6 +67,7 @@ mod escape;
 pub mod event;
 pub mod evidence;
 mod executor;
+mod failure_cause;
 pub mod fault;
 mod heartbeat;
 pub mod history;

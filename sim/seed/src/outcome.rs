@@ -214,6 +214,12 @@ pub struct OutcomeWithEvidence {
     /// The sites that the nodes reached, if the run recorded them.
     #[doc(hidden)]
     pub sites: Option<Vec<ReachedSite>>,
+    /// When the load phase began, or the run ended without one.
+    #[doc(hidden)]
+    pub load_began_ns: Time,
+    /// The index of the leader when each of `outcome.fired` fired.
+    #[doc(hidden)]
+    pub leaders_at_faults: Vec<Option<usize>>,
     /// The number of syscalls that programs made.
     #[doc(hidden)]
     pub syscalls: u64,

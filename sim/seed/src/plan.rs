@@ -13,6 +13,7 @@
 //! The engine has private types for the entries of a scenario and the drawn faults (`entry`). The
 //! public ones are views of those (`released`).
 
+pub(crate) mod anchors;
 mod artifact;
 mod between;
 mod entry;

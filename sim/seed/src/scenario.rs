@@ -387,9 +387,7 @@ impl Scenario {
             faults,
             workload_settings,
             defaulted_keys,
-            records_sites: false,
-            is_timing_probe: false,
-            costs: Arc::default(),
+            ..Details::default()
         }))
     }
 

@@ -108,9 +108,25 @@ pub struct ReachedSite {
     /// The kinds of the faults that were aimed at the site and fired.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
-    /// The time and the node's index of each visit, if the run has a full trace.
+    /// The time and the node's index of each visit, if the run records visits.
     #[serde(skip)]
     pub timeline: Vec<(Time, usize)>,
+}
+
+/// A site's name without the pending changes in its parentheses. Those depend on the bug: a fix that
+/// adds an fsync changes them, while the node still performs the operation.
+pub fn site_stem(name: &str) -> String {
+    match name.split_once(" (").zip(name.rsplit_once(')')) {
+        Some(((before, _), (_, after))) => format!("{before}{after}"),
+        None => name.to_string(),
+    }
+}
+
+/// `path` as a site has it.
+pub fn path_pattern(path: &str) -> String {
+    let mut pattern = String::new();
+    push_path(&mut pattern, path);
+    pattern
 }
 
 /// Appends `path` with `#` for every part that may differ between files of one kind.
@@ -185,6 +201,12 @@ mod tests {
         ] {
             assert_eq!(with(push_path, path), expected);
         }
+    }
+
+    #[test]
+    fn a_stem_keeps_the_operation_and_the_stage() {
+        assert_eq!(site_stem("fsync wal (append, rename) in recovery"), "fsync wal in recovery");
+        assert_eq!(site_stem("rename snap/db"), "rename snap/db");
     }
 
     #[test]

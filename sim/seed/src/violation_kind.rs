@@ -27,6 +27,10 @@ pub struct ViolationKind {
     #[serde(skip)]
     #[doc(hidden)]
     pub occurred_at_ns: Option<Time>,
+    /// The name of the acknowledged operation that a read has missed, such as `delete`.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub lost_operation: Option<String>,
 }
 
 impl ViolationKind {

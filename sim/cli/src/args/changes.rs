@@ -18,7 +18,7 @@ struct RunOverrideFlags {
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, num_args = 1..)]
     pub sets: Vec<(String, String)>,
     /// Replay the faults in a plan file instead of the scenario's, with the plan's seed, injected
-    /// bugs and settings.
+    /// bugs and settings. If its failure does not recur, `run` and `shrink` search around its anchors.
     #[arg(long, value_name = "FILE")]
     pub plan: Option<PathBuf>,
     /// Use only the plan's faults; ignore its injected bugs, settings, muted checks and

@@ -7,7 +7,7 @@ use host::unit::parse_instant;
 use report::run::logs::{LogPattern, TimeRange};
 
 /// Flags that show what programs do, without changing the run.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Debugging programs")]
 #[command(group(ArgGroup::new("lines").args(["logs", "strace", "log_dir"]).multiple(true)))]
 pub struct ProgramDebugArgs {

@@ -12,18 +12,18 @@ use report::sweep::{BaselineReporter, CiFiles, CiReporter};
 #[command(group(clap::ArgGroup::new("records").multiple(true)))]
 #[group(id = "findings")]
 pub struct CiReportArgs {
-    /// Write a JUnit XML report, with one test case per kind of failure and one for the passing
+    /// Write a JUnit XML report, with one test case per cause of failure and one for the passing
     /// seeds.
     #[arg(long, value_name = "FILE.xml")]
     pub junit: Option<PathBuf>,
-    /// Write a Markdown summary of each kind of failure, with its reason and a command to reproduce
+    /// Write a Markdown summary of each cause of failure, with its reason and a command to reproduce
     /// it.
     #[arg(long, value_name = "FILE.md")]
     pub markdown: Option<PathBuf>,
     /// Write the failing seeds to a file, one per line, for use with --seeds-from.
     #[arg(long, value_name = "FILE")]
     pub failed_seeds: Option<PathBuf>,
-    /// Read known failures, identified by class, check, code and place, from a file; a missing file
+    /// Read known failures, identified by their kind and their cause, from a file; a missing file
     /// counts as empty.
     #[arg(long, value_name = "FILE", group = "records")]
     pub known: Option<PathBuf>,
@@ -77,6 +77,7 @@ impl CiReportArgs {
         policy.known_failure_kinds = findings.known_failures().kinds();
         policy.known_failures = findings.known_failures().clone();
         policy.new_failures_only = self.new_only;
+        policy.tracks_causes = self.known.is_some();
         policy
     }
 }

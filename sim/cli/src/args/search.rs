@@ -44,7 +44,6 @@ impl SearchArgs {
     /// Adds a search to the file. A shard leaves that to `merge`, so that all shards read the same.
     pub fn remember(&self, result: &SweepResult) -> Result<(), Error> {
         let is_whole = result.requested_seeds.shard.shard_count == 1
-            && result.merge_gaps.is_empty()
             && result.exit_code() != exit::INTERRUPTED;
         let path = self.file().filter(|_| is_whole);
         path.map_or(Ok(()), |path| SiteMemory::add_to_file(path, &result.tally.search))

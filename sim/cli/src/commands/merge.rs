@@ -3,19 +3,21 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kernel::error::Error;
+use kernel::error::{Error, worst_exit_code};
 use kernel::session::Session;
-use kernel::sweep::SweepEvent;
-use report::sweep::{CiReporter, SweepHtmlReport, SweepSummary, render_summary_json_line};
+use kernel::sweep::{SeedIsolation, SweepEvent, WorkerConfig, plan_merges};
+use report::sweep::{CiReporter, SwarmTable, SweepHtmlReport, SweepSummary};
 use report::terminal::{print_stderr, print_stdout};
 
+use super::sweep::SweepOutputs;
 use crate::args::{CiReportArgs, InconclusiveLimitArgs, OutputFormat, SearchArgs};
 
 /// The arguments of `merge`.
 #[derive(Debug, Args)]
 #[command(mut_arg("search", |flag| flag.help("Add the tries of the merged searches to FILE")))]
 pub struct MergeArgs {
-    /// The result directories to merge: shards of one sweep, or sweeps of different seeds.
+    /// The result directories to merge: the --out of each shard of a sweep or a storm, or of sweeps of
+    /// different seeds.
     #[arg(required = true)]
     pub dirs: Vec<PathBuf>,
     /// The directory for the merged results.
@@ -37,32 +39,42 @@ pub struct MergeArgs {
 
 /// Merges the directories and prints their summary.
 pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
-    let report = args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
-    let report = report.transpose()?;
-    let mut findings = CiReporter::new(session, &args.findings.ci_files(), false)?;
+    let merges = plan_merges(&args.dirs, &args.out)?;
+    let members: Vec<String> = merges.iter().filter_map(|merge| merge.member.clone()).collect();
+    let report =
+        args.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, merges.len()));
+    let html_report = report.transpose()?;
+    let ci_reporter = CiReporter::new(session, &args.findings.ci_files(), !members.is_empty())?;
     args.search.read_memory()?;
-    let policy = args.findings.sweep_failure_policy(&findings, args.tolerance.into());
-    let baseline = args.findings.baseline()?;
-    let mut result =
-        kernel::sweep::merge_sweeps(session, &args.dirs, &args.out, &policy, &mut |event| {
-            if let (SweepEvent::NextSeedResult { json, .. }, OutputFormat::Json) =
-                (event, args.format)
-            {
-                print_stdout(&format!("{json}\n"));
-            }
-        })?;
-    let compared = baseline.map_or(Ok(()), |baseline| baseline.apply(session, &mut result));
-    match args.format {
-        OutputFormat::Json => {
-            SweepSummary(&result)
+    let policy = args.findings.sweep_failure_policy(&ci_reporter, args.tolerance.into());
+    let is_json = args.format == OutputFormat::Json;
+    let mut outputs = SweepOutputs {
+        stdout_format: args.format,
+        prints_json_summary: true,
+        html_report,
+        ci_reporter,
+        baseline: args.findings.baseline()?,
+        swarm_table: (!members.is_empty() && !is_json).then(|| SwarmTable::new("merged", members)),
+    };
+    let mut workers = WorkerConfig::default();
+    workers.isolation = SeedIsolation::Processes;
+    let mut print_seed = |event: SweepEvent<'_>| match event {
+        SweepEvent::NextSeedResult { json, .. } if is_json => print_stdout(&format!("{json}\n")),
+        _ => {}
+    };
+    let mut codes = Vec::new();
+    for merge in &merges {
+        let mut result = merge.run(session, &policy, workers, &mut print_seed)?;
+        if is_json {
+            let gaps = SweepSummary(&result)
                 .describe_merge_gaps()
-                .for_each(|note| print_stderr(&format!("{note}\n")));
-            print_stdout(&render_summary_json_line(&result));
+                .map(|note| note + "\n")
+                .collect::<String>();
+            print_stderr(&gaps);
         }
-        OutputFormat::Human => print_stdout(&SweepSummary(&result).render()),
+        codes.push(outputs.conclude(session, &mut result)?);
+        args.search.remember(&result)?;
     }
-    findings.add_sweep(&result)?;
-    args.search.remember(&result)?;
-    report.map(|mut report| report.add_scenario(&result)).transpose()?;
-    compared.map(|()| result.exit_code())
+    outputs.print_swarm_table();
+    Ok(worst_exit_code(codes))
 }

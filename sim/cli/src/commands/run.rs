@@ -6,6 +6,7 @@
 
 mod debug;
 mod findings;
+pub(super) mod plans;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,13 +19,12 @@ use kernel::changes::RunOverrides;
 use kernel::crash::explain::{REDUCTION_TIME_MAX, add_power_loss_note};
 use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_final_fault};
 use kernel::error::Error;
-use kernel::files::write_atomically;
 use kernel::history::Trace;
 use kernel::internal::{idle_observer, run_seed_attached, save_costs_of_run, with_sites};
 use kernel::observe::{Observer, RunObservers};
 use kernel::origin::RunProvenance;
 use kernel::outcome::{Outcome, OutcomeWithEvidence};
-use kernel::replay::{ReplayComparison, exact_replay_plan};
+use kernel::replay::ReplayComparison;
 use kernel::run::Options;
 use kernel::scenario::Scenario;
 use kernel::search::AIM_KEY;
@@ -57,7 +57,7 @@ pub enum TraceLevel {
 }
 
 /// The arguments of `run`.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct RunArgs {
     /// A scenario name, or the path of a .toml file.
     pub scenario: String,
@@ -70,7 +70,8 @@ pub struct RunArgs {
     /// does not fail now.
     #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunProvenance::parse)]
     pub recorded_by: Option<RunProvenance>,
-    /// Save the faults that fired to a plan file, for exact replay with --plan.
+    /// Save the faults that fired to a plan file, for --plan. The plan of a failure also has anchors,
+    /// with which it still fails after the code has changed.
     #[arg(long, value_name = "FILE")]
     pub keep_plan: Option<PathBuf>,
     /// Print the event trace, and the whole plan and metrics of a failing run; `off` hides the
@@ -116,6 +117,10 @@ pub struct RunArgs {
 
 /// Runs one seed and prints its report.
 pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
+    let search = plans::search_plan(session, &args.scenario, args.seed, &args.changes)?;
+    let changes = search.as_ref().and_then(|it| it.found.clone()).map(RunOverrideArgs);
+    let args =
+        &RunArgs { changes: changes.unwrap_or_else(|| args.changes.clone()), ..args.clone() };
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let prints_sites = args.format == OutputFormat::Json && args.trace == Some(TraceLevel::Full);
     let scenario = if prints_sites { Arc::new(with_sites(&scenario, None)) } else { scenario };
@@ -150,6 +155,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     })?;
     debugging.finish()?;
     files.finish(&mut run)?;
+    search.iter().for_each(|search| search.correct_verdict(&mut run.outcome));
     let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
     let replay_overrides = args.changes.with_costs(costs.as_deref());
     let mut findings = Findings::default();
@@ -181,10 +187,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         );
     }
     if let Some(path) = &args.keep_plan {
-        let mut plan = exact_replay_plan(session, &args.changes, &scenario, &options, outcome)?;
-        run.final_loss.record_in(&mut plan);
-        write_atomically(path, &plan.to_toml())?;
-        print_stderr(&format!("plan saved to {}\n", path.display()));
+        plans::keep_plan(session, path, &args.changes, (&scenario, &options), &run)?;
     }
     if let Some(path) = &args.keep_trace {
         kernel::trace_file::write_trace_file(path, &outcome.entries)?;
@@ -215,6 +218,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     files.write_html_report(&page)?;
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
     let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
+    let replay = replay.map(|replay| replay.with_search(search.map(|it| it.report)));
     let find_cause = || {
         let options = Options { window: 0..0, ..options.clone() };
         let (config, interrupt) = (CauseSearchConfig::default(), InterruptHandler::install()?);

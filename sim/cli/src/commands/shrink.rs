@@ -54,6 +54,10 @@ pub struct ShrinkArgs {
 
 /// Shrinks the plan of a failing seed.
 pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
+    let search = super::run::plans::search_plan(session, &args.scenario, args.seed, &args.changes)?;
+    let changes = search.and_then(|it| it.found).map(RunOverrideArgs);
+    let args =
+        &ShrinkArgs { changes: changes.unwrap_or_else(|| args.changes.clone()), ..args.clone() };
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let started = Instant::now();
@@ -109,13 +113,14 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
             std::process::exit(exit::INTERRUPTED);
         }
     });
-    let result = shrinker.run(budget, &|| interrupt.is_stopped(), &mut |result| {
+    let mut result = shrinker.run(budget, &|| interrupt.is_stopped(), &mut |result| {
         let mut latest = lock_ignoring_poison(&latest);
         *latest = result.clone();
         if is_human {
             print_stdout(&report::shrink::render_latest_step_row(result, started.elapsed()));
         }
     });
+    result.anchor(session, &options, budget.jobs, &|| interrupt.is_stopped());
     let interrupted = interrupt.claim_output_if_stopped();
     output.save_and_print(&result, interrupted)?;
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })

@@ -27,7 +27,6 @@ use kernel::sweep::baseline::run_count_min;
 use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::run::text::format_labelled;
-use report::sweep::SweepSummary;
 use report::sweep::{CiReporter, SweepHtmlReport};
 use report::terminal::{print_stderr, print_stdout};
 
@@ -271,7 +270,9 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let default_runs = runs_for_baseline.clone().unwrap_or(DEFAULT_RUNS);
     config.seeds = given_seeds.or(args.budget.is_none().then_some(default_runs));
     config.time_budget = args.budget;
-    config.budget_seeds_min = runs_for_baseline.map_or(0, |runs| runs.end);
+    config.budget_seeds_min =
+        runs_for_baseline.map_or(0, |runs| runs.end.div_ceil(config.shard.shard_count));
+    config.has_generated_scenario = args.runner.out.is_some();
     if let Some(settings) = failing_settings {
         print_stderr(
             "note: the server failed in a probe without faults, so only that run follows, and it cannot \
@@ -317,12 +318,10 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         overrides.settings.extend(aimed.map(AimedRun::setting));
         (overrides, aimed.map_or(number, AimedRun::seed))
     };
-    let first = result.tally.listed_failures.iter().find(|failed| failed.rerun_shows_violation());
-    let mut kinds = result.tally.failures_by_kind.values();
-    if let Some(failures) = first.and_then(|first| kinds.find(|it| it.seeds.contains(&first.seed)))
-    {
-        let (overrides, seed) =
-            replay_of(SweepSummary(&result).simplest_example(failures).failed_seed.seed);
+    let causes = result.tally.failures_by_cause();
+    let mut examples = causes.iter().filter(|it| !it.is_excused).map(|it| &it.example.failed_seed);
+    if let Some(failed) = examples.find(|failed| failed.rerun_shows_violation()) {
+        let (overrides, seed) = replay_of(failed.seed);
         print_stdout(&super::run::run_and_render(session, scenario, &overrides, seed)?);
     } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
     {

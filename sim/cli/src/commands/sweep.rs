@@ -127,6 +127,9 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
         print_stderr(&format!("{}: no seed to run\n", path.display()));
         return ci_reporter.write_files().map(|()| exit::OK);
     }
+    if args.runner.out.is_some() && !args.runner.resume && target != SweepTarget::Scenario {
+        sweeps.iter().try_for_each(Sweep::reserve_directory)?;
+    }
     let is_human = args.format == OutputFormat::Human;
     let swarm_table = (target == SweepTarget::Node && is_human).then(|| {
         let swarms = sweeps.iter().map(|sweep| sweep.scenario().name.clone());
@@ -211,9 +214,11 @@ fn build_sweep_config(
     config.time_budget = args.budget.or(has_default_budget.then_some(NODE_BUDGET));
     if let Some(dir) = runner.out.clone().filter(|_| target != SweepTarget::Scenario) {
         config.results_dir = ResultsDirectory::SubdirectoryOf(dir);
+        config.group = Some(args.scenario.clone());
     }
     if args.findings.baseline.is_some() {
-        config.budget_seeds_min = run_count_min(config.run_spec.search);
+        config.budget_seeds_min =
+            run_count_min(config.run_spec.search).div_ceil(config.shard.shard_count);
     }
     config.renew_plans = args.keep;
     config.failure_policy = args.findings.sweep_failure_policy(findings, runner.tolerance.into());
@@ -310,10 +315,8 @@ pub fn run_and_report(
         return Ok(None);
     }
     let mut result = handle.close_and_collect(None);
-    let mut reports = lock_ignoring_poison(reports);
-    let compared = reports.baseline.as_ref().map_or(Ok(()), |it| it.apply(session, &mut result));
-    let code = reports.write_summary_and_reports(&result);
-    compared.map(|()| Some((result, code)))
+    let code = lock_ignoring_poison(reports).conclude(session, &mut result)?;
+    Ok(Some((result, code)))
 }
 
 /// The outputs that a sweep's results are written to.
@@ -333,7 +336,15 @@ pub struct SweepOutputs {
 }
 
 impl SweepOutputs {
-    fn print_swarm_table(&mut self) {
+    /// Compares a finished sweep with its baseline, reports it, and returns its exit code.
+    pub fn conclude(&mut self, session: &Session, result: &mut SweepResult) -> Result<i32, Error> {
+        let compared = self.baseline.as_ref().map_or(Ok(()), |it| it.apply(session, result));
+        let code = self.write_summary_and_reports(result);
+        compared.map(|()| code)
+    }
+
+    /// Prints the table that closes the sweep of a node, once.
+    pub fn print_swarm_table(&mut self) {
         if let Some(table) = self.swarm_table.take() {
             print_stdout(&table.render());
         }
@@ -352,6 +363,9 @@ impl SweepOutputs {
         match self.stdout_format {
             OutputFormat::Json if !self.prints_json_summary => {}
             OutputFormat::Json => print_stdout(&render_summary_json_line(result)),
+            OutputFormat::Human if self.swarm_table.is_some() => {
+                print_stdout(&SweepSummary(result).render_for_node());
+            }
             OutputFormat::Human => print_stdout(&SweepSummary(result).render()),
         }
         match page.and(findings) {

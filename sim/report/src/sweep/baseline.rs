@@ -62,9 +62,15 @@ impl BaselineReporter {
 
     /// Remembers a finished sweep, or adds the comparison to it.
     pub fn apply(&self, session: &Session, result: &mut SweepResult) -> Result<(), Error> {
+        // A shard has too few seeds, and would overwrite what the others remember. `merge` has them all.
+        if result.requested_seeds.shard.shard_count > 1 || result.is_of_other_build() {
+            return Ok(());
+        }
         let mut current = Baseline::of(&result.scenario, &result.tally);
         let Some(earlier) = &self.earlier else {
-            if let Some(why) = current.shortcoming() {
+            let gap = (!result.merge_gaps.is_empty())
+                .then(|| "not remembered: a shard is incomplete".into());
+            if let Some(why) = gap.or(current.shortcoming()) {
                 result.baseline = Some(BaselineComparison::not_made(why));
                 return Ok(());
             }

@@ -1,6 +1,6 @@
 //! A sweep's failures for CI jobs: JUnit XML, Markdown, a list of failed seeds, and, if GitHub's
 //! environment variables are set, annotations and a step summary. All formats group failures by
-//! their kind. A kind that is in the file of known failures is labelled as seen before, and
+//! their cause. One that is in the file of known failures is labelled as seen before, and
 //! with `--new-only` does not fail the sweep.
 //!
 //! Files are rewritten after each scenario, so an interrupted sweep of several scenarios leaves its
@@ -115,20 +115,21 @@ impl CiReporter {
             });
             written.map_err(|error| Error::io(path, &error))?;
         }
-        // Only a complete sweep shows that a known failure is gone.
+        // A complete sweep shows that a known failure is gone, and a large sample may.
         let seeds = &result.requested_seeds;
-        let is_complete = seeds.explicit_seeds.is_none()
+        let is_sample = seeds.shard.shard_count == 1 && result.merge_gaps.is_empty();
+        let is_complete = is_sample
+            && seeds.explicit_seeds.is_none()
             && !result.tally.has_time_budget
-            && seeds.shard.shard_count == 1
             && result.tally.seed_count == seeds.count();
-        if let Some(path) =
-            self.files.known_failures.as_ref().filter(|_| self.files.updates_known_failures)
-        {
+        // The results of another build say nothing about this one, and lack their causes.
+        let updates = self.files.updates_known_failures && !result.is_of_other_build();
+        if let Some(path) = self.files.known_failures.as_ref().filter(|_| updates) {
             let mut known = KnownFailures::read(path)?;
             if is_complete {
                 known.forget(&suite.name);
             }
-            result.tally.remember_in(&mut known);
+            result.tally.remember_in(&mut known, &suite.name, is_sample);
             write_atomically(path, &known.to_text())?;
         }
         self.suites.push(suite);
@@ -191,6 +192,7 @@ mod tests {
             seeds: vec![4],
             first_labels: vec!["4".into()],
             reason,
+            cause: Some(hostile.clone()),
             rerun_command,
             is_known: false,
             is_excused: false,
@@ -221,7 +223,7 @@ mod tests {
             markdown::render_scenario_markdown(&suite)
                 .contains("``` <b>&\"``x` [0m ::error::100% ```")
         );
-        assert_eq!(markdown::render_scenario_markdown(&suite).matches("``` <b>").count(), 5);
+        assert_eq!(markdown::render_scenario_markdown(&suite).matches("``` <b>").count(), 6);
         let xml = junit::render_junit(&[suite]);
         assert!(!xml.contains("<b>") && !xml.contains('\u{1b}') && !xml.contains("&\""), "{xml}");
     }

@@ -20,7 +20,7 @@ pub fn render_github_annotations(suite: &ScenarioSweepReport) -> String {
         format!("::{level} {file}title={title}::{}\n", data(text))
     };
     let finding = |f: &FailureGroup| {
-        let text = format!("{}\n{}\n{}", f.short_reason(), f.format_seeds(), f.rerun_command);
+        let text = format!("{}\n{}", f.short_reason(), f.details());
         line(if f.is_excused { "notice" } else { "error" }, &f.title(), &text)
     };
     let sweep_failure =

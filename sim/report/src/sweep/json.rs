@@ -6,10 +6,12 @@ use kernel::evidence::NoteKind;
 use kernel::origin::RunProvenance;
 use kernel::outcome::{FaultTally, exit};
 use kernel::result::CheckedItemCount;
+use kernel::root_cause::FailureCause;
 use kernel::saved_plans::PlanReplayReport;
 use kernel::search::SiteTotals;
 use kernel::sweep::baseline::BaselineComparison;
 use kernel::sweep::coverage::StateFaultCoverage;
+use kernel::sweep::kind::FailureKindKey;
 use kernel::sweep::tally::RecurringNote;
 use kernel::sweep::tally::SurvivedCrashes;
 use kernel::sweep::{SweepResult, SweepTally};
@@ -34,6 +36,7 @@ struct SweepSummaryJson<'a> {
     branches: u64,
     checked: &'a [CheckedItemCount],
     kinds: Vec<FailureKindJson<'a>>,
+    causes: Vec<CauseJson<'a>>,
     replay_risks: &'a BTreeSet<String>,
     survived_crashes: Option<&'a SurvivedCrashes>,
     warnings: Vec<&'a RecurringNote>,
@@ -71,6 +74,15 @@ struct FailureKindJson<'a> {
     first_seed: u64,
     seen_before: bool,
     more_frequent: bool,
+}
+
+#[derive(Serialize)]
+struct CauseJson<'a> {
+    kinds: Vec<&'a FailureKindKey>,
+    cause: Option<&'a FailureCause>,
+    seeds: usize,
+    example_seed: u64,
+    seen_before: bool,
 }
 
 #[derive(Serialize)]
@@ -143,6 +155,7 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         branches: tally.branches_and_branched_seeds.0,
         checked: &tally.checked_item_totals,
         kinds: failure_kinds_json(tally),
+        causes: causes_json(tally),
         replay_risks: &tally.replay_risks,
         survived_crashes: tally.survived_crashes.as_ref(),
         warnings: tally.recurring_notes(NoteKind::Warning).collect(),
@@ -190,6 +203,17 @@ fn failure_kinds_json(tally: &SweepTally) -> Vec<FailureKindJson<'_>> {
         more_frequent: tally.exceeded_frequency(kind).is_some(),
     });
     kinds.collect()
+}
+
+fn causes_json(tally: &SweepTally) -> Vec<CauseJson<'_>> {
+    let causes = tally.failures_by_cause().into_iter().map(|failures| CauseJson {
+        cause: failures.cause,
+        seeds: failures.seeds.len(),
+        example_seed: failures.example.failed_seed.seed,
+        seen_before: failures.is_known,
+        kinds: failures.kinds,
+    });
+    causes.collect()
 }
 
 fn metric_json<'a>(tally: &'a SweepTally, name: &str) -> Option<MetricSummaryJson<'a>> {

@@ -30,16 +30,20 @@ pub fn render_junit(suites: &[ScenarioSweepReport]) -> String {
                 escape_xml(title)
             )
         };
-        let finding = |f: &FailureGroup| {
+        let finding = |(index, f): (usize, &FailureGroup)| {
             let class = escape_xml(&f.kind.class);
             let reason = escape_xml(&f.short_reason());
-            let more =
-                escape_xml(&format!("{}\n{}\n{}", f.title(), f.format_seeds(), f.rerun_command));
+            let more = escape_xml(&format!("{}\n{}", f.title(), f.details()));
             let inside = match f.is_excused {
                 true => format!("<skipped message=\"seen before: {reason}\">{more}</skipped>"),
                 false => format!("<failure type=\"{class}\" message=\"{reason}\">{more}</failure>"),
             };
-            case(&format!("{}: {}", f.kind.check, f.kind.place), inside)
+            // A CI server would take two cases of one name for one.
+            let earlier =
+                suite.failure_groups[..index].iter().filter(|it| it.kind == f.kind).count();
+            let number =
+                if earlier > 0 { format!(" (cause {})", earlier + 1) } else { String::new() };
+            case(&format!("{}: {}{number}", f.kind.check, f.kind.place), inside)
         };
         let passed = escape_xml(&format!(
             "{}: {} did not fail",
@@ -62,7 +66,7 @@ pub fn render_junit(suites: &[ScenarioSweepReport]) -> String {
              skipped=\"{skipped}\" time=\"{seconds:.3}\">\n"
         ));
         text.extend(suite.build_origin.iter().map(render_provenance_xml));
-        text.extend(suite.failure_groups.iter().map(finding));
+        text.extend(suite.failure_groups.iter().enumerate().map(finding));
         let warning = if suite.warnings.is_empty() {
             String::new()
         } else {

@@ -28,8 +28,10 @@ pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
         let title = format_code_span(&f.title());
         let reason = format_code_span(&f.short_reason());
         let command = format_code_span(&f.rerun_command);
+        let cause = f.cause.iter().map(|cause| format!("  {}\\\n", format_code_span(cause)));
+        let cause: String = cause.collect();
         text.push_str(&format!(
-            "- **{title}** in {}\\\n  {reason}\\\n  {command}\n",
+            "- **{title}** in {}\\\n  {reason}\\\n{cause}  {command}\n",
             f.format_seeds()
         ));
     }

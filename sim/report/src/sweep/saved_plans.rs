@@ -3,7 +3,7 @@
 use kernel::outcome::exit;
 use kernel::saved_plans::{PlanReplayReport, PlanReplayStatus};
 
-use crate::table::{render_table, table_row};
+use crate::table::{render_table, table_row, wrap_first_line};
 use crate::terminal::ColourMode;
 
 /// Renders the table, or an empty string if no plan was replayed.
@@ -15,11 +15,15 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) 
         r.why.as_ref().map(|why| format!("    {}\n", why.replace('\n', "\n    ")))
     };
     let mut why: String = replayed.iter().filter_map(why).collect();
-    if replayed.iter().any(|r| r.status == PlanReplayStatus::BugNotTriggered) {
+    if replayed.iter().any(|r| r.status == PlanReplayStatus::BugNotTriggered && r.code == exit::OK)
+    {
         let means = "its faults no longer trigger the injected bug; run `shrink` on a seed again";
         why.push_str(&format!("    missed: {means}\n"));
     }
-    if replayed.iter().any(|r| r.status == PlanReplayStatus::Passes && !r.stale.is_empty()) {
+    let is_unanchored_pass = |r: &PlanReplayReport| {
+        r.status == PlanReplayStatus::Passes && !r.stale.is_empty() && r.search.is_none()
+    };
+    if replayed.iter().any(is_unanchored_pass) {
         why.push_str(
             "    passes: this build runs the plan differently, so a pass alone does not prove a \
              fix\n",
@@ -30,7 +34,7 @@ pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) 
 
 /// Renders one row for each plan.
 pub(crate) fn render_rows<'a>(
-    replayed: impl Iterator<Item = &'a PlanReplayReport>,
+    replayed: impl Iterator<Item = &'a PlanReplayReport> + Clone,
     colour: ColourMode,
 ) -> String {
     let line = |r: &PlanReplayReport| {
@@ -44,7 +48,9 @@ pub(crate) fn render_rows<'a>(
         };
         let name = r.file.file_name().unwrap_or_default().to_string_lossy();
         let rerun = if r.code == exit::OK { "" } else { &r.again };
+        let held = r.search.as_ref().filter(|_| is_without_failure(r));
         let other = match (r.stale.is_empty(), r.renewed) {
+            _ if held.is_some() => String::new(),
             (true, _) => String::new(),
             (_, true) => "updated".to_string(),
             _ => {
@@ -55,7 +61,17 @@ pub(crate) fn render_rows<'a>(
         };
         table_row([&word, &r.check, &name, &other, rerun])
     };
-    render_table(replayed.map(line).collect(), 4, None)
+    let search = |r: &PlanReplayReport| {
+        let search = r.search.as_ref().filter(|_| is_without_failure(r))?;
+        let name = r.file.file_name().unwrap_or_default().to_string_lossy();
+        Some(wrap_first_line(&format!("{name} {search}"), 4, 120))
+    };
+    let searches: String = replayed.clone().filter_map(search).collect();
+    render_table(replayed.map(line).collect(), 4, None) + &searches
+}
+
+fn is_without_failure(report: &PlanReplayReport) -> bool {
+    matches!(report.status, PlanReplayStatus::Passes | PlanReplayStatus::BugNotTriggered)
 }
 
 /// Returns what a key of a plan's envelope stands for.

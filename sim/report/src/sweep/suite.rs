@@ -1,11 +1,12 @@
-//! The data that the CI formats share: the failures of one scenario's sweep, grouped by kind.
+//! The data that the CI formats share: the failures of one scenario's sweep, grouped by cause.
 
 use kernel::origin::RunProvenance;
 use kernel::outcome::exit;
 use kernel::sweep::SweepResult;
 use kernel::sweep::kind::FailureKindKey;
-use kernel::sweep::tally::FailuresOfKind;
+use kernel::sweep::tally::FailuresOfCause;
 
+use super::failures::describe_cause;
 use super::summary::SweepSummary;
 use crate::run::death::BUILT_IN_CHECK;
 use crate::table::truncate_line;
@@ -19,14 +20,17 @@ pub const FAILURE_KINDS_MAX: usize = 100;
 /// The maximum length of a failure message, in characters.
 pub const REASON_CHARS_MAX: usize = 300;
 
-/// A group of seeds with the same kind of failure.
+/// A group of seeds with the same cause of failure.
 pub struct FailureGroup {
+    /// The kind as which it shows most often.
     pub kind: FailureKindKey,
     pub seeds: Vec<u64>,
     /// The first of them, as a list names them.
     pub first_labels: Vec<String>,
-    /// The failure message of the first seed.
+    /// The failure message of one seed.
     pub reason: String,
+    /// What its replays have shown.
+    pub cause: Option<String>,
     pub rerun_command: String,
     pub is_known: bool,
     /// Whether this is a known failure that `--new-only` ignores.
@@ -67,6 +71,12 @@ impl FailureGroup {
         truncate_line(&self.reason, REASON_CHARS_MAX)
     }
 
+    /// The cause, the seeds and the command, on a line each.
+    pub fn details(&self) -> String {
+        let cause = self.cause.as_ref().map_or(String::new(), |cause| format!("{cause}\n"));
+        format!("{cause}{}\n{}", self.format_seeds(), self.rerun_command)
+    }
+
     /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
     pub fn format_seeds(&self) -> String {
         let seeds = &self.first_labels;
@@ -85,26 +95,20 @@ impl ScenarioSweepReport {
     pub fn new(result: &SweepResult, scenario_file: Option<String>) -> ScenarioSweepReport {
         let summary = SweepSummary(result);
         let tally = &result.tally;
-        let finding = |(kind, group): (&FailureKindKey, &FailuresOfKind)| {
-            let is_known = tally.known_failure_kinds.contains(kind);
-            FailureGroup {
-                kind: kind.clone(),
-                seeds: group.seeds.clone(),
-                first_labels: group
-                    .seeds
-                    .iter()
-                    .take(LISTED_SEEDS_MAX)
-                    .map(|it| tally.search.label(*it))
-                    .collect(),
-                reason: group.first_example.reason.clone(),
-                rerun_command: summary.portable_rerun_command(&group.first_example.failed_seed),
-                is_known,
-                is_excused: tally.is_excused(kind),
-            }
+        let finding = |failures: &FailuresOfCause<'_>| FailureGroup {
+            kind: failures.kinds[0].clone(),
+            seeds: failures.seeds.clone(),
+            first_labels: (failures.seeds.iter().take(LISTED_SEEDS_MAX))
+                .map(|it| tally.search.label(*it))
+                .collect(),
+            reason: failures.example.reason.clone(),
+            cause: describe_cause(failures),
+            rerun_command: summary.portable_rerun_command(&failures.example.failed_seed),
+            is_known: failures.is_known,
+            is_excused: failures.is_excused,
         };
-        let mut failure_groups: Vec<FailureGroup> =
-            tally.failures_by_kind.iter().map(finding).collect();
-        failure_groups.sort_by_key(|finding| (finding.is_known, finding.seeds[0]));
+        let failure_groups: Vec<FailureGroup> =
+            tally.failures_by_cause().iter().map(finding).collect();
         let mut failed: Vec<u64> =
             failure_groups.iter().flat_map(|it| &it.seeds).copied().collect();
         failed.sort_unstable();

@@ -1,4 +1,4 @@
-//! The terminal summary of a sweep, modelled on nextest's: a rerun command per kind of failure, the
+//! The terminal summary of a sweep, modelled on nextest's: a rerun command per cause of failure, the
 //! `sometimes` conditions reached, the faults' effects and the metrics. A sweep without failures
 //! ends with an upper bound on the failure rate. Count metrics also show in how many seeds they
 //! were nonzero, for example how many seeds had a needless election.
@@ -8,7 +8,6 @@ use std::ops::Deref;
 use host::text::shell_quote;
 use kernel::evidence::NoteKind;
 use kernel::outcome::{Verdict, exit};
-use kernel::saved_plans::PlanReplayStatus;
 use kernel::sweep::tally::{
     FailedSeed, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
@@ -46,8 +45,15 @@ impl SweepSummary<'_> {
         let name = &self.scenario.name;
         let seeds = &self.requested_seeds;
         let done = format_thousands(self.tally.seed_count);
-        let all = format_thousands(seeds.count());
+        // The shards of a budget have each got to another seed.
+        let has_holes = self.tally.has_time_budget && self.tally.seed_count < seeds.count();
+        let of_all = if has_holes {
+            String::new()
+        } else {
+            format!(" of {}", format_thousands(seeds.count()))
+        };
         let resume_hint = match self.exit_code() {
+            _ if self.is_of_other_build() => "; these results are of another build",
             exit::INTERRUPTED if self.tally.has_time_budget => "; add --resume to continue",
             exit::INTERRUPTED => "; run it again to resume",
             _ => "",
@@ -56,12 +62,36 @@ impl SweepSummary<'_> {
         let origin =
             self.build_origin.as_ref().map_or(String::new(), |o| format!("  origin     {o}\n"));
         format!(
-            "{name}   seeds {seeds}  {change_args}  {done} of {all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
+            "{name}   seeds {seeds}  {change_args}  {done}{of_all} in {seconds:.1} s   {verdict}{resume_hint}\n\n\
              {}{}{origin}  results    {}\n\n",
             saved_plans::render_replayed_plans(&self.replayed_plans, colour),
             self.render_body(colour),
             self.results_path.display()
         )
+    }
+
+    /// The summary of one of a node's swarms. Its failed seeds follow at the end, grouped with those
+    /// of the others.
+    pub fn render_for_node(&self) -> String {
+        let colour = ColourMode::for_stdout();
+        let (severity, word) = self.verdict_label();
+        let mut text = format!(
+            "{}   seeds {}   {} of {} failed   {}\n",
+            self.scenario.name,
+            self.requested_seeds,
+            format_thousands(self.tally.failed_count),
+            format_thousands(self.tally.seed_count),
+            severity.paint(word, colour)
+        );
+        text += &saved_plans::render_replayed_plans(&self.replayed_plans, colour);
+        text += &self.render_host_notes();
+        let is_only_incomplete =
+            !self.merge_gaps.is_empty() && self.exit_code_ignoring_seeds() == exit::VACUOUS;
+        if self.exit_code_ignoring_seeds() == exit::OK || is_only_incomplete {
+            text + &self.render_baseline(colour)
+        } else {
+            text + &self.render_non_seed_failures(colour)
+        }
     }
 
     /// Renders what a `#[test]` prints if no seed has failed: the faults and the verdict.
@@ -157,6 +187,10 @@ impl SweepSummary<'_> {
                     format_thousands(*total_seeds)
                 )
             }
+            MissingSweepPart::UnspentBudget { shard, finished_seeds, resume_command } => format!(
+                "shard {shard} did not finish its budget, and has {}:  {resume_command}",
+                count_with_noun(*finished_seeds, "seeds")
+            ),
             MissingSweepPart::DirWithoutSweep(dir) => {
                 format!("{} contains no sweep results", dir.display())
             }
@@ -204,9 +238,11 @@ impl SweepSummary<'_> {
             .faults_had_no_effect(&self.scenario)
             .then(|| "  no fault had an effect\n".to_string());
         let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
-        let failing = self.replayed_plans.iter().filter(|plan| {
-            matches!(plan.status, PlanReplayStatus::Fails | PlanReplayStatus::FailsOtherwise)
+        let ended = ended.or_else(|| {
+            let text = "  these results are of another build; this one was not tested\n";
+            self.is_of_other_build().then(|| text.to_string())
         });
+        let failing = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK);
         let kept = [saved_plans::render_rows(failing, ColourMode::Off)];
         notes
             .chain(unreached)

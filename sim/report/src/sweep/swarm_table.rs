@@ -1,13 +1,17 @@
-//! The table that closes `sweep NODE`: a row per swarm, and a command per kind of failure.
+//! The table that closes `sweep NODE`: a row per swarm, and each cause of failure once.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kernel::evidence::NoteKind;
 use kernel::outcome::exit;
-use kernel::sweep::SweepResult;
+use kernel::sweep::tally::FailuresOfCause;
+use kernel::sweep::{MissingSweepPart, SweepResult};
 
+use super::failures::CAUSES_MAX;
 use super::summary::SweepSummary;
-use crate::table::{render_table, table_row};
+use crate::table::{render_table, table_row, wrap_first_line};
 use crate::terminal::ColourMode;
 use crate::text::{count_with_noun, format_thousands};
 
@@ -45,21 +49,76 @@ impl SwarmTable {
         }));
         let not_run = self.swarms.iter().skip(self.results.len());
         rows.extend(not_run.map(|name| table_row([name, "", "", "not run"])));
-        let mut failures: String =
-            self.results.iter().map(|result| render_failures(result, colour)).collect();
+        let mut failures = self.render_causes(colour);
+        failures.extend(self.results.iter().map(|result| render_other_failures(result, colour)));
+        failures += &self.render_gaps();
         if !failures.is_empty() {
             failures.push('\n');
         }
         let passed = self.results.iter().filter(|result| result.exit_code() == exit::OK).count();
         let seeds: u64 = self.results.iter().map(|result| result.tally.seed_count).sum();
         format!(
-            "{}\n{failures}{}: {passed} of {} passed, {} in {:.1} s\n",
+            "\n{}\n{failures}{}: {passed} of {} passed, {} in {:.1} s\n",
             render_table(rows, 2, Some(1)),
             self.node,
             count_with_noun(self.swarms.len(), "swarms"),
             count_with_noun(seeds, "seeds"),
             self.started_at.elapsed().as_secs_f64()
         )
+    }
+
+    fn render_causes(&self, colour: ColourMode) -> String {
+        let mut all: Vec<(&SweepResult, FailuresOfCause<'_>)> = (self.results.iter())
+            .flat_map(|result| {
+                result.tally.failures_by_cause().into_iter().map(move |it| (result, it))
+            })
+            .collect();
+        // The first of a group is its example, and is compared with the others.
+        all.sort_by_key(|(_, it)| (it.is_known, it.cause.is_none(), Reverse(it.seeds.len())));
+        let mut groups: Vec<Vec<(&SweepResult, FailuresOfCause<'_>)>> = Vec::new();
+        for (result, failures) in all {
+            match groups.iter_mut().find(|group| group[0].1.is_like(&failures)) {
+                Some(group) => group.push((result, failures)),
+                None => groups.push(vec![(result, failures)]),
+            }
+        }
+        let omitted = groups.split_off(groups.len().min(CAUSES_MAX));
+        let render = |group: &Vec<(&SweepResult, FailuresOfCause<'_>)>| {
+            let (result, example) = &group[0];
+            let seed_count: usize = group.iter().map(|(_, it)| it.seeds.len()).sum();
+            let swarms: BTreeSet<&str> =
+                group.iter().map(|(it, _)| it.scenario.name.as_str()).collect();
+            let seeds = count_with_noun(seed_count, "seeds");
+            let text = format!("{seeds} of {}", Vec::from_iter(swarms).join(", "));
+            SweepSummary(result).render_cause(example, colour) + &wrap_first_line(&text, 8, 120)
+        };
+        let mut text: String = groups.iter().map(render).collect();
+        if !omitted.is_empty() {
+            text += &format!("  and {}\n", count_with_noun(omitted.len(), "more kinds"));
+        }
+        text
+    }
+
+    /// A killed shard leaves a gap in every swarm that it did not finish, and one command fills them all.
+    fn render_gaps(&self) -> String {
+        let mut lines = BTreeSet::new();
+        for gap in self.results.iter().flat_map(|result| &result.merge_gaps) {
+            match gap {
+                MissingSweepPart::IncompleteShard { shard, resume_command, .. }
+                | MissingSweepPart::UnspentBudget { shard, resume_command, .. } => {
+                    lines.insert(format!("  shard {shard} is incomplete:  {resume_command}\n"));
+                }
+                MissingSweepPart::DirWithoutSweep(dir) => {
+                    let dir = dir.parent().unwrap_or(dir).display();
+                    lines.insert(format!("  {dir} lacks the results of some swarms\n"));
+                }
+                _ => {}
+            }
+        }
+        if lines.is_empty() && self.results.iter().any(|result| !result.merge_gaps.is_empty()) {
+            return "  seeds are missing; merge one swarm's directories to see which\n".into();
+        }
+        lines.into_iter().collect()
     }
 }
 
@@ -79,15 +138,10 @@ fn describe_result(result: &SweepResult) -> String {
     }
 }
 
-/// A line for each kind of failure that is not excused, and for each saved plan that fails.
-fn render_failures(result: &SweepResult, colour: ColourMode) -> String {
+/// A line for each saved plan that fails, and for the worst regression.
+fn render_other_failures(result: &SweepResult, colour: ColourMode) -> String {
     let line =
         |check: &str, command: &str| format!("  {}  {check}  {command}\n", colour.bad("FAIL"));
-    let tally = &result.tally;
-    let kinds = tally.failures_by_kind.iter().filter(|(kind, _)| !tally.is_excused(kind));
-    let seeds = kinds.map(|(kind, failures)| {
-        line(&kind.check, &SweepSummary(result).rerun_command(&failures.first_example.failed_seed))
-    });
     let plans = result.replayed_plans.iter().filter(|plan| plan.code != exit::OK);
     let worst = result.baseline.iter().filter_map(|comparison| comparison.regressions.first());
     let worst = worst.map(|it| {
@@ -96,5 +150,5 @@ fn render_failures(result: &SweepResult, colour: ColourMode) -> String {
             &SweepSummary(result).command_for_seed("run", it.seed),
         )
     });
-    seeds.chain(plans.map(|plan| line(&plan.check, &plan.again))).chain(worst).collect()
+    plans.map(|plan| line(&plan.check, &plan.again)).chain(worst).collect()
 }

@@ -77,6 +77,11 @@ impl State {
         if has_changed { State::Unknown } else { state }
     }
 
+    /// Whether both are files, with different contents.
+    pub(super) fn is_other_file(&self, other: &State) -> bool {
+        matches!((self, other), (State::File { hash: Some(own), .. }, State::File { hash: Some(other), .. }) if own != other)
+    }
+
     /// Makes this a state on which the runs that saw `other` can rely too.
     pub(super) fn merge(&mut self, other: &State) {
         match (self, other) {

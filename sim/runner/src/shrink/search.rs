@@ -3,15 +3,16 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use seed::internal::{Cancellation, FinalLoss};
+use seed::internal::{Anchors, Cancellation, FinalLoss};
 use seed::outcome::{FailureClass, Outcome, exit};
-use seed::plan::{ClientOpId, Plan, When};
+use seed::plan::{ClientOpId, ExpectedOutcome, Plan, When};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 use super::trial::CandidateRunner;
+use crate::anchored::anchor_failure;
 use crate::error::Error;
 use crate::external_programs::{has_external_programs, has_images};
 use crate::parallel::{ShouldStopFn, parallel_map};
@@ -96,6 +97,38 @@ pub struct ShrinkResult {
     pub stopped_early: bool,
     /// What survived the final power loss of the smallest case.
     pub(crate) final_loss: FinalLoss,
+    pub(crate) anchors: Option<Anchors>,
+}
+
+impl ShrinkResult {
+    /// The plan of the smallest case, with what survived its final power loss.
+    pub(crate) fn plan(&self, expect: ExpectedOutcome) -> Plan {
+        let mut plan = Plan { expect: Some(expect), ..self.smallest_case.case.plan.clone() };
+        if FinalLoss::of_plan(&plan).is_none() {
+            self.final_loss.record_in(&mut plan);
+        }
+        plan
+    }
+
+    /// Finds the anchors of the smallest case, which its saved plan then has. `options` are those of
+    /// the seed that was shrunk.
+    #[doc(hidden)]
+    pub fn anchor(
+        &mut self,
+        session: &Session,
+        options: &Options,
+        jobs: usize,
+        stop: ShouldStopFn<'_>,
+    ) {
+        let plan = self.plan(ExpectedOutcome {
+            check: self.failure.check.clone(),
+            class: self.failure.class.word().to_string(),
+            ..ExpectedOutcome::default()
+        });
+        let options = Options { weave: self.smallest_case.case.weave, ..options.clone() };
+        self.anchors =
+            anchor_failure(&self.scenario, session.registry, &options, plan, jobs, stop).anchors;
+    }
 }
 
 /// A failing seed whose faults, replayed as an exact plan, reproduce the failure.
@@ -151,6 +184,7 @@ impl Shrinker {
             original_size: FailingRunSize::of(&smallest_case),
             clients: runner.client_activity(&smallest_case),
             final_loss: runner.final_loss(&smallest_case),
+            anchors: None,
             smallest_case,
             steps: Vec::new(),
             runs: 1,
@@ -212,6 +246,7 @@ fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
         scenario: Some(outcome.scenario.clone()),
         seed: Some(outcome.seed),
         expect: None,
+        branch: options.branch,
         ..options.plan.clone().unwrap_or_default()
     };
     ShrinkCase { plan, weave: options.weave }

@@ -80,7 +80,7 @@ pub struct Baseline {
 
 /// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
 /// program's flags, which is just what a baseline is to judge.
-fn without_hash(name: &str) -> &str {
+pub(super) fn without_hash(name: &str) -> &str {
     let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }

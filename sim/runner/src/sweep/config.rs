@@ -5,6 +5,9 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use seed::internal::ci_weight;
+use seed::scenario::Scenario;
+
 use super::known::{FailureKindKey, KnownFailures};
 use super::runner::{SeedIsolation, WorkerConfig};
 use super::spec::ScenarioRunSpec;
@@ -54,6 +57,12 @@ pub struct SweepConfig {
     /// The tries of earlier searches.
     #[doc(hidden)]
     pub site_memory: SiteMemory,
+    /// The node or `all`, if the scenario is swept as one of its scenarios.
+    #[doc(hidden)]
+    pub group: Option<String>,
+    /// Whether the scenario's file was generated on this machine, so that the results need a copy.
+    #[doc(hidden)]
+    pub has_generated_scenario: bool,
 }
 
 impl SweepConfig {
@@ -115,8 +124,8 @@ pub enum ResumeMode {
     /// Resumes if there are results. Only a sweep with a time budget starts over, if the default
     /// directory has the results of another build, scenario or options.
     IfPresent,
-    /// Resumes, or summarises the results of a different build. Fails if there is no sweep to
-    /// resume.
+    /// Resumes, or summarises the results of a different build, which gives this one no verdict.
+    /// Fails if there is no sweep to resume.
     Required,
 }
 
@@ -133,14 +142,21 @@ pub struct FailurePolicy {
     pub known_failures: KnownFailures,
     /// Whether only failures that are not in `known_failure_kinds` fail the sweep.
     pub new_failures_only: bool,
+    /// Whether the causes of the failures are compared with known ones, or will be remembered.
+    #[doc(hidden)]
+    pub tracks_causes: bool,
 }
 
 impl FailurePolicy {
     /// Returns an empty tally for one of `shards` shards.
-    pub(super) fn empty_tally(&self, shards: u64, is_fix: bool) -> SweepTally {
+    pub(super) fn empty_tally(&self, scenario: &Scenario, shards: u64, is_fix: bool) -> SweepTally {
         let mut tally = SweepTally::new(shards, self.inconclusive_tolerance);
-        tally.known_failure_kinds = self.known_failure_kinds.clone();
-        tally.known_failures = self.known_failures.clone();
+        tally.swarm_of = (ci_weight(scenario) > 0).then(|| scenario.cluster.node.0.clone());
+        tally.known_failures =
+            self.known_failures.shared_with(&scenario.name, tally.swarm_of.as_deref());
+        tally.known_failure_kinds = tally.known_failures.kinds();
+        tally.known_failure_kinds.extend(self.known_failure_kinds.iter().cloned());
+        tally.tracks_causes = self.tracks_causes;
         tally.fail_on_new_only = self.new_failures_only;
         tally.is_fix_scenario = is_fix;
         tally

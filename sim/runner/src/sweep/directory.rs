@@ -2,16 +2,27 @@
 //! a different build are never mixed with new ones, but `merge` and `--resume` can summarise them.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use host::real::FileLock;
 
 use super::envelope::{SCHEMA_VERSION, SweepManifest};
 use crate::error::Error;
+use crate::files::write_atomically;
 use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::result_store::{
     LinesBySeed, OnResultsMismatch, ResultFile, check_schema_version, format_checksummed_lines,
     lock_directory, parse_envelope_json, parse_results_by_seed, read_if_exists,
 };
+
+/// The subdirectory for the copy of a generated scenario.
+pub const SCENARIO_COPY_DIRECTORY: &str = "scenario";
+
+const OTHER_SWEEP: &str = "contains a sweep of another scenario or options; choose another --out, or delete the directory";
+const OTHER_BUILD: &str = "contains results from another build of this program or of the programs \
+    under test, which cannot be mixed with new results; use `merge` to summarise them, or start over \
+    by choosing another --out or deleting the directory";
 
 /// A directory that is open for writing.
 pub struct OpenedSweepDirectory {
@@ -34,23 +45,6 @@ pub fn open_sweep_directory(
     manifest: &SweepManifest,
     on_mismatch: OnResultsMismatch,
 ) -> Result<OpenedSweepDirectory, Error> {
-    open(dir, manifest, on_mismatch, ProgramFiles::first_changed)
-}
-
-/// Opens or creates the directory for a merge, which replaces the results of the same sweep.
-pub fn open_merge_directory(
-    dir: &Path,
-    manifest: &SweepManifest,
-) -> Result<OpenedSweepDirectory, Error> {
-    open(dir, manifest, OnResultsMismatch::Refuse, |_| None)
-}
-
-fn open(
-    dir: &Path,
-    manifest: &SweepManifest,
-    on_mismatch: OnResultsMismatch,
-    first_changed: fn(&ProgramFiles) -> Option<String>,
-) -> Result<OpenedSweepDirectory, Error> {
     let no_sweep_error = || Error::invalid_at(dir, "there is no sweep to resume");
     if on_mismatch == OnResultsMismatch::RequireExisting && !dir.is_dir() {
         return Err(no_sweep_error());
@@ -70,8 +64,7 @@ fn open(
     {
         check_schema_version(dir, &stored_bytes.unwrap_or_default(), SCHEMA_VERSION)?;
         let why = if stored.same_build(manifest) || !stored.same_scenario_and_args(manifest) {
-            "contains a sweep of another scenario or options; choose another --out, or delete \
-             the directory"
+            OTHER_SWEEP
         } else if on_mismatch == OnResultsMismatch::RequireExisting {
             let (result_lines_by_seed, corrupt_lines) = parse_results_by_seed(&bytes);
             let results_file = ResultFile::reopen(dir, lock, bytes.len())?;
@@ -84,14 +77,12 @@ fn open(
                 program_files,
             });
         } else {
-            "contains results from another build of this program or of the programs under test, \
-             which cannot be mixed with new results; use `merge` to summarise them, or start \
-             over by choosing another --out or deleting the directory"
+            OTHER_BUILD
         };
         return Err(Error::invalid_at(dir, why));
     }
     let changed_file =
-        (same_inputs && !bytes.is_empty()).then(|| first_changed(&program_files)).flatten();
+        (same_inputs && !bytes.is_empty()).then(|| program_files.first_changed()).flatten();
     if let Some(file) = &changed_file
         && on_mismatch != OnResultsMismatch::DiscardResults
     {
@@ -119,17 +110,50 @@ fn open(
     })
 }
 
-/// Reads a directory without locking it. Returns its envelope, its results and the number of
-/// corrupt lines.
-pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed, usize), Error> {
+/// Locks or creates the directory for a merge, which replaces only the results of the same sweep.
+pub fn lock_merge_directory(dir: &Path, manifest: &SweepManifest) -> Result<FileLock, Error> {
+    fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
+    let lock = lock_directory(dir)?;
+    let has_results = fs::metadata(dir.join("results.jsonl")).is_ok_and(|file| file.len() > 0);
+    if let Some(bytes) = read_if_exists(&dir.join("envelope.json"))?.filter(|_| has_results) {
+        check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
+        let stored: SweepManifest = parse_envelope_json(&bytes);
+        if !stored.same_inputs(manifest) {
+            let is_other_sweep =
+                stored.same_build(manifest) || !stored.same_scenario_and_args(manifest);
+            return Err(Error::invalid_at(
+                dir,
+                if is_other_sweep { OTHER_SWEEP } else { OTHER_BUILD },
+            ));
+        }
+    }
+    Ok(lock)
+}
+
+/// Stores the text of the scenario file `path` with the results in `dir`. Returns the copy's path.
+pub fn store_scenario_copy(dir: &Path, path: &Path, text: &str) -> Result<PathBuf, Error> {
+    let directory = dir.join(SCENARIO_COPY_DIRECTORY);
+    fs::create_dir_all(&directory).map_err(|e| Error::io(&directory, &e))?;
+    let copy = directory.join(path.file_name().unwrap_or_default());
+    write_atomically(&copy, text).map(|()| copy)
+}
+
+/// Reads the envelope of a directory, without locking it.
+pub fn read_envelope(dir: &Path) -> Result<SweepManifest, Error> {
     let path = dir.join("envelope.json");
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
-    let manifest = serde_json::from_slice(&bytes).map_err(|_| {
+    serde_json::from_slice(&bytes).map_err(|_| {
         let text = "missing or invalid; a sweep's directory needs this file, which records the \
                     build, scenario and seeds";
         Error::invalid_at(&path, text)
-    })?;
+    })
+}
+
+/// Reads a directory without locking it. Returns its envelope, its results and the number of
+/// corrupt lines.
+pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed, usize), Error> {
+    let manifest = read_envelope(dir)?;
     let (lines, damaged) =
         parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());
     Ok((manifest, lines, damaged))

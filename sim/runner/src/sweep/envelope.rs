@@ -61,6 +61,28 @@ pub struct SweepInvocation {
     /// The file of `--search=FILE`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sites_file: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget: Option<TimeBudget>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<SweepGroup>,
+}
+
+/// The time budget of a sweep, whose range of seeds is then only a limit.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeBudget {
+    /// The value of `--budget`.
+    pub time: String,
+    /// Whether the sweep has ended by itself. Its results do not show that.
+    pub is_spent: bool,
+}
+
+/// The scenarios that one command has swept.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SweepGroup {
+    /// A node, or `all`.
+    pub name: String,
+    /// Whether the command had `--seeds`.
+    pub has_common_seeds: bool,
 }
 
 impl SweepManifest {
@@ -97,7 +119,7 @@ impl SweepManifest {
                 arguments: loaded.spec.to_arguments(),
                 seeds: format!("{:?}", seeds.range),
                 shard: seeds.shard.to_string(),
-                sites_file: None,
+                ..SweepInvocation::default()
             },
         })
     }

@@ -2,7 +2,7 @@
 //! of the class, the check, and the code and place that the check reports. For a check that reports
 //! none, the start of the violation's text stands in, as it did for all checks in format known 1.
 //!
-//! Root causes are not analysed, so two bugs that break the same rule in the same place are one kind.
+//! Two bugs that break the same rule in the same place are one kind; `tally::causes` tells them apart.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! The file of known failures, which has one JSON object per line.
 //!
+//! - Format 3: format 2 with `causes` and `swarm_of`. A line that needs neither is written in format 2,
+//!   and stands for every cause of its kind.
 //! - Format 2: `{format, scenario, class, check, code, place, also, frequency}`.
 //! - Format 1, without `format`: `{scenario, class, check, place}`, where `place` is the start of the
 //!   violation's text. Such a line stays as it is until its scenario is remembered again.
@@ -10,11 +12,17 @@ use std::path::Path;
 use seed::evidence::ViolationKind;
 use serde::{Deserialize, Serialize};
 
+use super::baseline::without_hash;
 pub use super::frequency::Frequency;
 use crate::error::Error;
 use crate::json::to_json_line;
+use crate::root_cause::{FailureCause, Symptom, difference};
 
-const FORMAT: u64 = 2;
+const FORMAT: u64 = 3;
+const FORMAT_WITHOUT_CAUSES: u64 = 2;
+/// A sample forgets a failure that it would have shown this often on average. One that is still there
+/// is then forgotten with a probability of 0.1%.
+const EXPECTED_COUNT_TO_FORGET: f64 = 7.0;
 /// The code of a violation whose check reports none. Its place is the start of its text.
 pub(super) const MESSAGE_CODE: &str = "message";
 
@@ -51,7 +59,16 @@ impl FailureKindKey {
     }
 }
 
-/// A line in format 2.
+/// One cause of a known failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KnownCause {
+    #[serde(flatten)]
+    pub cause: FailureCause,
+    /// The number of examined failures that had it.
+    pub count: u64,
+}
+
+/// A line in format 2 or 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KnownFailure {
     format: u64,
@@ -63,22 +80,67 @@ pub(super) struct KnownFailure {
     place: String,
     /// The other checks that seeds with this failure violated.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    also: BTreeSet<String>,
+    pub also: BTreeSet<String>,
     /// `None` if the seeds were not a representative sample.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    frequency: Option<Frequency>,
+    pub frequency: Option<Frequency>,
+    /// The node, if the scenario is one of its swarms. The failure is then known in the others too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarm_of: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    causes: Vec<KnownCause>,
 }
 
 impl KnownFailure {
-    pub(super) fn new(
-        key: &FailureKindKey,
-        kind: &ViolationKind,
-        also: BTreeSet<String>,
-        frequency: Option<Frequency>,
-    ) -> KnownFailure {
+    pub(super) fn new(key: &FailureKindKey, kind: &ViolationKind) -> KnownFailure {
         let FailureKindKey { scenario, class, check, .. } = key.clone();
         let ViolationKind { code, place, .. } = kind.clone();
-        KnownFailure { format: FORMAT, scenario, class, check, code, place, also, frequency }
+        KnownFailure {
+            format: FORMAT_WITHOUT_CAUSES,
+            scenario,
+            class,
+            check,
+            code,
+            place,
+            also: BTreeSet::new(),
+            frequency: None,
+            swarm_of: None,
+            causes: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_cause(&mut self, cause: FailureCause, count: u64) {
+        match self.causes.binary_search_by(|it| it.cause.cmp(&cause)) {
+            Ok(index) => self.causes[index].count = self.causes[index].count.saturating_add(count),
+            Err(index) => self.causes.insert(index, KnownCause { cause, count }),
+        }
+    }
+
+    fn examined_count(&self) -> f64 {
+        self.causes.iter().map(|it| it.count as f64).sum()
+    }
+
+    /// Adds what `earlier` knew. A sample drops the causes that it would have shown again.
+    fn inherit(&mut self, earlier: KnownFailure, is_sample: bool) {
+        let scale = self.examined_count() / earlier.examined_count();
+        let now = self.causes.clone();
+        for KnownCause { cause, count } in &earlier.causes {
+            let is_near = |it: &&KnownCause| difference(&it.cause, cause).is_none();
+            let earlier_count: f64 =
+                earlier.causes.iter().filter(is_near).map(|it| it.count as f64).sum();
+            let is_gone = is_sample
+                && earlier_count * scale >= EXPECTED_COUNT_TO_FORGET
+                && !now.iter().any(|it| is_near(&it));
+            // Remembering the same sweep twice must not make its causes look twice as certain.
+            let counted = now.iter().find(|it| it.cause == *cause).map_or(0, |it| it.count);
+            if !is_gone && *count > counted {
+                self.add_cause(cause.clone(), count - counted);
+            }
+        }
+        self.also.extend(earlier.also);
+        if !is_sample {
+            self.frequency = earlier.frequency.or(self.frequency);
+        }
     }
 
     fn key(&self) -> FailureKindKey {
@@ -127,9 +189,74 @@ impl KnownFailures {
         self.entries.retain(|key, _| key.scenario != scenario);
     }
 
-    /// Adds a failure, unless it is known in format 2.
-    pub(super) fn add(&mut self, failure: KnownFailure) {
-        self.entries.entry(failure.key()).or_default().get_or_insert(failure);
+    /// Removes the failures of a scenario that a sample of `seed_count` seeds would have shown.
+    pub(super) fn forget_absent(
+        &mut self,
+        scenario: &str,
+        seed_count: u64,
+        is_present: impl Fn(&FailureKindKey) -> bool,
+    ) {
+        self.entries.retain(|key, entry| {
+            let frequency = entry.as_ref().and_then(|entry| entry.frequency);
+            let rate = frequency.map_or(0.0, |it| it.failed as f64 / it.seeds.max(1) as f64);
+            let is_expected = rate * seed_count as f64 >= EXPECTED_COUNT_TO_FORGET;
+            key.scenario != scenario || !is_expected || is_present(key)
+        });
+    }
+
+    /// Adds a failure to what is known of its kind.
+    pub(super) fn add(&mut self, mut failure: KnownFailure, is_sample: bool) {
+        let key = failure.key();
+        if let Some(earlier) = self.entries.remove(&key).flatten() {
+            failure.inherit(earlier, is_sample);
+        }
+        if failure.swarm_of.is_some() || !failure.causes.is_empty() {
+            failure.format = FORMAT;
+        }
+        self.entries.insert(key, Some(failure));
+    }
+
+    /// A copy in which `scenario` also has the failures of the other swarms of the node `swarm_of`, and
+    /// those of the same storm under another hash.
+    pub(super) fn shared_with(&self, scenario: &str, swarm_of: Option<&str>) -> KnownFailures {
+        let mut known = self.clone();
+        for entry in self.entries.values().flatten().filter(|it| it.scenario != scenario) {
+            let is_sibling = swarm_of.is_some() && entry.swarm_of.as_deref() == swarm_of;
+            let is_same_storm =
+                entry.format == FORMAT && without_hash(&entry.scenario) == without_hash(scenario);
+            if is_sibling || is_same_storm {
+                let shared =
+                    KnownFailure { scenario: scenario.into(), frequency: None, ..entry.clone() };
+                let own = known
+                    .entries
+                    .entry(shared.key())
+                    .or_insert_with(|| Some(KnownFailure { causes: Vec::new(), ..shared.clone() }));
+                let Some(own) = own else { continue };
+                // A line without causes goes on standing for all of them.
+                if !own.causes.is_empty() || !self.entries.contains_key(&own.key()) {
+                    shared.causes.into_iter().for_each(|it| own.add_cause(it.cause, it.count));
+                }
+                own.also.extend(shared.also);
+            }
+        }
+        known
+    }
+
+    /// The recorded causes of a kind.
+    pub(super) fn causes_of(&self, key: &FailureKindKey) -> &[KnownCause] {
+        self.entries.get(key).and_then(Option::as_ref).map_or(&[], |entry| &entry.causes)
+    }
+
+    /// Whether a known failure of another kind in the same scenario looks like the same bug.
+    pub(super) fn explains_other_kind(&self, symptom: Symptom<'_>, cause: &FailureCause) -> bool {
+        let mut entries =
+            self.entries.iter().filter_map(|(key, entry)| Some((key, entry.as_ref()?)));
+        entries.any(|(kind, entry)| {
+            let known = Symptom { kind, also_violated: &entry.also };
+            kind.scenario == symptom.kind.scenario
+                && kind != symptom.kind
+                && entry.causes.iter().any(|it| symptom.is_one_bug(cause, known, &it.cause))
+        })
     }
 
     pub(super) fn frequency(&self, key: &FailureKindKey) -> Option<Frequency> {
@@ -156,8 +283,12 @@ fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), Stri
     let invalid = |error| format!("not a valid known failure: {error}");
     match value["format"].as_u64() {
         None | Some(1) => Ok((serde_json::from_value(value).map_err(invalid)?, None)),
-        Some(FORMAT) => {
-            let entry: KnownFailure = serde_json::from_value(value).map_err(invalid)?;
+        Some(FORMAT_WITHOUT_CAUSES | FORMAT) => {
+            let mut entry: KnownFailure = serde_json::from_value(value).map_err(invalid)?;
+            if entry.causes.iter().any(|it| it.count == 0 || it.count > u64::from(u32::MAX)) {
+                return Err("the `count` of a cause is out of range".to_string());
+            }
+            entry.causes.sort_by(|one, other| one.cause.cmp(&other.cause));
             if entry.frequency.is_some_and(|it| it.failed > it.seeds) {
                 return Err("`frequency` has more failures than seeds".to_string());
             }
@@ -175,7 +306,7 @@ mod tests {
 
     use super::*;
 
-    const LINE: &str = r#"{"format":2,"scenario":"s","class":"panic","check":"kernel","code":"panic","place":"a.rs","also":["b"],"frequency":{"failed":3,"seeds":20}}"#;
+    const LINE: &str = r#"{"format":3,"scenario":"s","class":"panic","check":"kernel","code":"panic","place":"a.rs","also":["b"],"frequency":{"failed":3,"seeds":20},"causes":[{"needs":["restart"],"site":"a b","count":2}]}"#;
 
     proptest! {
         #[test]

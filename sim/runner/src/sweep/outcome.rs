@@ -77,6 +77,15 @@ pub enum MissingSweepPart {
         /// The command that finishes it.
         resume_command: String,
     },
+    /// A shard with a time budget that was killed, or never started.
+    UnspentBudget {
+        /// The shard.
+        shard: Shard,
+        /// The number of seeds that have finished.
+        finished_seeds: u64,
+        /// The command that runs it again.
+        resume_command: String,
+    },
     /// A directory without a sweep. It is reported separately because its seeds may be outside the
     /// merged range, where they would not be noticed as missing.
     DirWithoutSweep(PathBuf),
@@ -113,6 +122,12 @@ impl SweepResult {
             elapsed: Duration::ZERO,
             results_path: PathBuf::new(),
         }
+    }
+
+    /// Whether `--resume` has only summarised the results of another build, so that this one has no verdict.
+    #[doc(hidden)]
+    pub fn is_of_other_build(&self) -> bool {
+        self.build_mismatch.is_some() && self.abort_exit_code == Some(exit::VACUOUS)
     }
 
     /// The exit code of the sweep; 0 if it passed.

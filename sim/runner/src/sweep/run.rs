@@ -8,12 +8,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use host::text::shell_quote;
+use host::unit::show_duration;
 use seed::scenario::Scenario;
 
 use super::budget;
 use super::config::{ResultsDirectory, ResumeMode, SweepConfig};
 use super::directory::{self, OpenedSweepDirectory};
-use super::envelope::SweepManifest;
+use super::envelope::{SweepGroup, SweepManifest, TimeBudget};
+use super::examination::Examiner;
 use super::other_build::BuildMismatch;
 use super::outcome::SweepResult;
 use super::runner::SeedRunner;
@@ -22,13 +24,15 @@ use super::state::{SweepEvent, SweepState};
 use super::tasks::TaskQueue;
 use crate::costs;
 use crate::error::Error;
+use crate::files::write_atomically;
 use crate::hash::short_hash;
+use crate::json::to_json_line;
 use crate::origin::RunProvenance;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
 use crate::program_files::ProgramFiles;
 use crate::result::SeedResult;
 use crate::result_store::{LinesBySeed, OnResultsMismatch};
-use crate::saved_plans;
+use crate::saved_plans::{self, PlanReplaySettings};
 use crate::search::schedule::SearchSchedule;
 use crate::search::{AimedRun, Planner};
 use crate::seeds::SeedSet;
@@ -43,6 +47,8 @@ pub struct Sweep<'a> {
     seeds: SeedSet,
     /// The aimed runs among the seeds of a list, by number.
     listed_aims: BTreeMap<u64, AimedRun>,
+    /// The budget of the command, of which this sweep may get only a share.
+    whole_budget: Option<Duration>,
 }
 
 impl<'a> Sweep<'a> {
@@ -61,7 +67,8 @@ impl<'a> Sweep<'a> {
                 (SeedSet::from_range(range, config.shard), BTreeMap::new())
             }
         };
-        Ok(Sweep { session, config, loaded_spec, seeds, listed_aims })
+        let whole_budget = config.time_budget;
+        Ok(Sweep { session, config, loaded_spec, seeds, listed_aims, whole_budget })
     }
 
     /// The scenario, with the spec's overrides applied.
@@ -92,7 +99,7 @@ impl<'a> Sweep<'a> {
     /// Locks the directory, reads its results and replays the saved plans. Use this instead of
     /// [`Sweep::run`] to observe or stop the sweep.
     pub fn open(&self) -> Result<LockedSweep<'_>, Error> {
-        let Sweep { session, config, loaded_spec, seeds, listed_aims } = self;
+        let Sweep { session, config, loaded_spec, seeds, listed_aims, .. } = self;
         let scenario = &loaded_spec.scenario;
         let budget_deadline = config.time_budget.map(|budget| Instant::now() + budget);
         let has_time_budget = budget_deadline.is_some();
@@ -106,10 +113,7 @@ impl<'a> Sweep<'a> {
             (ResumeMode::Auto | ResumeMode::IfPresent, _) => OnResultsMismatch::Refuse,
             (ResumeMode::Required, _) => OnResultsMismatch::RequireExisting,
         };
-        let mut manifest = SweepManifest::new(loaded_spec, seeds)?.with_listed_aims(listed_aims);
-        if config.run_spec.search {
-            manifest = manifest.with_search(seeds, &config.site_memory);
-        }
+        let manifest = self.manifest()?;
         let OpenedSweepDirectory {
             mut results_file,
             mut result_lines_by_seed,
@@ -119,6 +123,10 @@ impl<'a> Sweep<'a> {
             mut program_files,
         } = directory::open_sweep_directory(&dir, &manifest, on_mismatch)?;
         let path = results_file.path.clone();
+        if config.has_generated_scenario && other.is_none() {
+            let file = Path::new(&loaded_spec.spec.scenario);
+            directory::store_scenario_copy(&dir, file, &host::text::read_text_file(file)?)?;
+        }
         if has_discarded_results && matches!(config.resume_mode, ResumeMode::IfPresent) {
             session.emit_diagnostic(&format!(
                 "{}: starting over, because the build, the scenario or an option has changed\n",
@@ -157,9 +165,11 @@ impl<'a> Sweep<'a> {
         }
 
         let name_or_path = &loaded_spec.spec.scenario;
-        let mut tally = config
-            .failure_policy
-            .empty_tally(seeds.shard.shard_count, session.is_fix_scenario(name_or_path, scenario));
+        let mut tally = config.failure_policy.empty_tally(
+            scenario,
+            seeds.shard.shard_count,
+            session.is_fix_scenario(name_or_path, scenario),
+        );
         tally.is_biased_sample = seeds.explicit_seeds.is_some();
         tally.has_time_budget = has_time_budget;
         // Replaying saved plans with this build proves nothing about the results of a different
@@ -167,16 +177,20 @@ impl<'a> Sweep<'a> {
         let (replayed_plans, provenance) = match &build_mismatch {
             Some(other) => (Vec::new(), other.stored_origin.clone()),
             None => (
-                saved_plans::replay_saved_plans_within(
+                saved_plans::replay_saved_plans_with(
                     session,
                     name_or_path,
                     scenario,
-                    config.renew_plans,
-                    config.worker_config.timeout_for(scenario),
+                    PlanReplaySettings {
+                        renews: config.renew_plans,
+                        shard: seeds.shard,
+                        ..PlanReplaySettings::of_sweep(&tally, &config.worker_config, scenario)
+                    },
                 )?,
                 RunProvenance::current(scenario),
             ),
         };
+        let is_other_build = build_mismatch.is_some();
         let result = SweepResult {
             replayed_plans,
             build_origin: Some(provenance),
@@ -204,11 +218,56 @@ impl<'a> Sweep<'a> {
         Ok(LockedSweep {
             sweep: self,
             pending_count,
+            is_other_build,
             budget_deadline,
             tasks,
             program_files,
             state: Arc::new(Mutex::new(state)),
         })
+    }
+
+    /// Creates the directory of a sweep that has not begun, unless it exists. If the command is killed
+    /// before it gets there, `merge` then knows that this scenario is missing.
+    #[doc(hidden)]
+    pub fn reserve_directory(&self) -> Result<(), Error> {
+        let dir = self.directory();
+        if dir.join("envelope.json").exists() {
+            return Ok(());
+        }
+        std::fs::create_dir_all(&dir).map_err(|error| Error::io(&dir, &error))?;
+        write_atomically(&dir.join("envelope.json"), &to_json_line(&self.manifest()?))
+    }
+
+    fn manifest(&self) -> Result<SweepManifest, Error> {
+        let Sweep { config, loaded_spec, seeds, listed_aims, whole_budget, .. } = self;
+        let mut manifest = SweepManifest::new(loaded_spec, seeds)?.with_listed_aims(listed_aims);
+        if config.run_spec.search {
+            manifest = manifest.with_search(seeds, &config.site_memory);
+        }
+        manifest.sweep.budget =
+            whole_budget.map(|time| TimeBudget { time: show_duration(time), is_spent: false });
+        let has_common_seeds = config.seeds.is_some();
+        manifest.sweep.group =
+            config.group.clone().map(|name| SweepGroup { name, has_common_seeds });
+        Ok(manifest)
+    }
+
+    /// Ends a sweep whose seeds have all run.
+    fn conclude(&self, state: &Mutex<SweepState>, stop: ShouldStopFn<'_>) -> Result<(), Error> {
+        let Some(tally) = lock_ignoring_poison(state).final_tally() else { return Ok(()) };
+        let directory = &self.directory();
+        let mut manifest = self.manifest()?;
+        if let Some(budget) = &mut manifest.sweep.budget {
+            budget.is_spent = true;
+            write_atomically(&directory.join("envelope.json"), &to_json_line(&manifest))?;
+        }
+        let Sweep { session, loaded_spec, config, .. } = self;
+        let examiner = Examiner { session, loaded_spec, directory, workers: config.worker_config };
+        let examined = examiner.run(&tally, stop)?;
+        // Otherwise the totals would be copied to be changed.
+        drop(tally);
+        lock_ignoring_poison(state).add_examined(&examined, stop());
+        Ok(())
     }
 
     pub(super) fn loaded_spec(&self) -> &LoadedRunSpec {
@@ -303,6 +362,8 @@ pub struct LockedSweep<'a> {
     sweep: &'a Sweep<'a>,
     /// The number of seeds that had no result when the directory was opened.
     pending_count: u64,
+    /// Whether it only summarises the results of another build.
+    is_other_build: bool,
     budget_deadline: Option<Instant>,
     tasks: TaskQueue,
     program_files: ProgramFiles,
@@ -376,7 +437,11 @@ impl LockedSweep<'_> {
             runner.tasks.guarantee_runs(extra);
             runner.run(&config.worker_config, &stop_workers, &mut record)?;
         }
-        if stop() { Ok(()) } else { lock_ignoring_poison(&self.state).finalize_results() }
+        if stop() {
+            return Ok(());
+        }
+        lock_ignoring_poison(&self.state).finalize_results()?;
+        if self.is_other_build { Ok(()) } else { self.sweep.conclude(&self.state, stop) }
     }
 }
 

@@ -77,13 +77,17 @@ impl Default for WorkerConfig {
 
 impl WorkerConfig {
     /// Returns the wall time limit of one run of `scenario`.
-    pub(super) fn timeout_for(&self, scenario: &Scenario) -> Duration {
+    pub(crate) fn timeout_for(&self, scenario: &Scenario) -> Duration {
         self.seed_timeout.unwrap_or(match self.isolation {
             SeedIsolation::Threads => Duration::MAX,
-            SeedIsolation::Processes if has_external_programs(scenario) => PROGRAM_SEED_TIMEOUT,
-            SeedIsolation::Processes => SEED_TIMEOUT,
+            SeedIsolation::Processes => default_seed_timeout(scenario),
         })
     }
+}
+
+/// The wall time after which a run of `scenario` counts as hung.
+pub fn default_seed_timeout(scenario: &Scenario) -> Duration {
+    if has_external_programs(scenario) { PROGRAM_SEED_TIMEOUT } else { SEED_TIMEOUT }
 }
 
 /// The peak resource usage of a set of runs. It is not stored with the results, because it is not
@@ -211,6 +215,7 @@ impl<'a> SeedRunner<'a> {
         }
         let result = match &task.first_run {
             Some((first, _)) => rerun::combine_with_rerun_result(SeedResult::clone(first), &run),
+            None if task.request.examines => run,
             None if rerun::needs_rerun(&run) => {
                 return self.tasks.on_first_result(&run, Some(worker));
             }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use host::text::shell_quote;
 use seed::check::PropertyKind;
@@ -14,14 +15,20 @@ use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::coverage;
+use super::examination::ExaminedRun;
 use crate::branch::{self, Branch};
 use crate::changes::{RunOverrides, split_setting};
 use crate::costs::to_file_text;
 use crate::error::Error;
 use crate::hash::{inputs_hash, short_hash};
+use crate::replayer::Replayer;
 use crate::result::{BranchResult, BranchTotals, SeedResult, SometimesCount};
 use crate::search::AimedRun;
 use crate::session::{Session, require_known_name};
+
+/// A replay that looks for a cause is given up after this time plus this multiple of the run's own.
+const REPLAY_TIMEOUT_MIN: Duration = Duration::from_secs(30);
+const REPLAY_TIMEOUT_FACTOR: u32 = 20;
 
 /// A scenario, and how each of its seeds is run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -102,6 +109,8 @@ pub(crate) struct SeedRequest {
     pub is_rerun: bool,
     /// The text of the costs file of the first run, if that has charged computation.
     pub costs: Option<String>,
+    /// Whether to look for the cause of its failure.
+    pub examines: bool,
 }
 
 /// A [`ScenarioRunSpec`] whose files have been read and whose names have been validated.
@@ -144,7 +153,7 @@ impl LoadedRunSpec {
 
     /// Runs a request in this process.
     pub fn run_request(&self, session: &Session, request: &SeedRequest) -> SeedResult {
-        let SeedRequest { seed: number, aimed, is_rerun, costs } = request;
+        let SeedRequest { seed: number, aimed, costs, .. } = request;
         let (scenario, seed) = if self.spec.search || aimed.is_some() {
             AimedRun::prepare(aimed.as_ref(), &self.scenario, *number)
         } else {
@@ -156,24 +165,25 @@ impl LoadedRunSpec {
             let given = costs.as_deref().and_then(|text| StoredCosts::parse(text).ok());
             let given = given.map_or_else(|| costs_of_seed(&scenario, seed), |it| it.costs);
             let scenario = Arc::new(with_costs(&scenario, given));
-            let result = self.run_seed(session, &scenario, seed, *is_rerun);
+            let result = self.run_seed(session, &scenario, seed, request);
             let text = to_file_text(&scenario, costs_of_seed(&scenario, seed));
             SeedResult { measured_costs: Some(text), ..result }
         } else {
-            self.run_seed(session, &scenario, seed, *is_rerun)
+            self.run_seed(session, &scenario, seed, request)
         };
         SeedResult { seed: *number, aimed: aimed.clone(), ..result }
     }
 
-    /// Runs a seed and its branches. A `perturbed` run uses different hash keys.
+    /// Runs a seed and its branches. A second run uses different hash keys.
     fn run_seed(
         &self,
         session: &Session,
         scenario: &Arc<Scenario>,
         seed: u64,
-        perturbed: bool,
+        request: &SeedRequest,
     ) -> SeedResult {
-        let options = Options { seed, perturbed, ..self.options.clone() };
+        let options = Options { seed, perturbed: request.is_rerun, ..self.options.clone() };
+        let started_at = Instant::now();
         let (run, branches) =
             match branch::explore_with_evidence(scenario, session.registry, &options) {
                 Ok(explored) => explored,
@@ -188,6 +198,11 @@ impl LoadedRunSpec {
                 }
             };
         let mut result = SeedResult::of(&run);
+        if request.examines && run.outcome.class.is_some() {
+            let timeout = REPLAY_TIMEOUT_MIN + REPLAY_TIMEOUT_FACTOR * started_at.elapsed();
+            let replayer = Replayer::new(session.registry, &|| false, timeout);
+            result.examined = ExaminedRun::of(&replayer, scenario, &options, &run).ok();
+        }
         if self.spec.track_coverage {
             result.coverage = Some(coverage::state_fault_pairs(&run.outcome).into_keys().collect());
         }

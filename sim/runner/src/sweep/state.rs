@@ -171,13 +171,29 @@ impl SweepState {
         Ok(())
     }
 
+    /// The totals, if the sweep has run to its end with a valid test.
+    pub fn final_tally(&self) -> Option<Arc<SweepTally>> {
+        let is_final = self.is_complete && !self.rejects_results();
+        is_final.then(|| self.result.tally.clone())
+    }
+
+    /// Adds the causes of some failures. Without all that were asked for, the sweep has no verdict.
+    pub fn add_examined(&mut self, runs: &[SeedResult], is_interrupted: bool) {
+        let tally = Arc::make_mut(&mut self.result.tally);
+        runs.iter().for_each(|run| tally.add_examined(run));
+        self.is_complete &= !is_interrupted;
+    }
+
     /// Stops accepting results, and returns the result so far. `aborted` is the exit code of the
     /// error or interrupt that ended the sweep early.
     pub fn close(&mut self, aborted: Option<i32>) -> SweepResult {
         self.is_closed = true;
         let unreadable = self.tally_seeds_below(u64::MAX).err().map(|error| error.exit_code);
         let unfinished = (!self.is_complete).then_some(exit::INTERRUPTED);
-        let aborted = aborted.filter(|code| *code != exit::OK).or(unreadable).or(unfinished);
+        // The stored results of another build say nothing about this one.
+        let untested = self.result.build_mismatch.as_ref().map(|_| exit::VACUOUS);
+        let aborted =
+            aborted.filter(|code| *code != exit::OK).or(unreadable).or(unfinished).or(untested);
         if !self.is_complete {
             // The sample is biased: failing seeds wait for their second run, while most others are
             // counted immediately.

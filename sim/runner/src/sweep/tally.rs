@@ -11,6 +11,7 @@
 //! reached a `sometimes` check, or if no fault had an effect in any seed. Any sweep fails if its
 //! checks compared nothing in any seed.
 
+mod causes;
 mod failures;
 mod metrics;
 mod notes;
@@ -26,8 +27,12 @@ use seed::scenario::Scenario;
 use super::coverage::StateFaultCoverage;
 use super::known::{FailureKindKey, KnownFailures};
 use crate::error::worst_exit_code;
+use crate::replayer::work_of;
 use crate::result::{CheckedItemCount, SeedResult};
 use crate::search::SearchTally;
+#[doc(hidden)]
+pub use causes::FailuresOfCause;
+use causes::{Candidate, ExaminedFailure};
 use metrics::MetricSamples;
 pub use metrics::MetricSummary;
 pub use notes::RecurringNote;
@@ -133,6 +138,9 @@ pub struct FailuresOfKind {
     /// The other checks that these seeds violated.
     also_violated: BTreeSet<String>,
     exit_code: i32,
+    /// The failures that can be examined for their cause, and those that were.
+    candidates: Vec<Candidate>,
+    examined: Vec<ExaminedFailure>,
 }
 
 /// How often a `sometimes` check was reached.
@@ -247,7 +255,14 @@ pub struct SweepTally {
     load_ns: u128,
     /// The part of that time in which no operation was acknowledged.
     idle_ns: u128,
+    /// The known failures that apply to this scenario.
     pub(super) known_failures: KnownFailures,
+    /// Whether causes are compared with known ones, or remembered.
+    pub(super) tracks_causes: bool,
+    /// The node, if the scenario is one of its swarms.
+    pub(super) swarm_of: Option<String>,
+    /// What the first runs of all seeds have cost.
+    pub(super) work: u64,
     /// The vacuous seeds whose only shortcoming is that no check compared anything.
     uncompared_vacuous_count: u64,
     /// The seeds that passed although no check compared anything.
@@ -265,9 +280,14 @@ impl SweepTally {
         SweepTally { tolerance, shard_count: shards, ..SweepTally::default() }
     }
 
+    pub(super) fn is_shard(&self) -> bool {
+        self.shard_count > 1
+    }
+
     /// Adds the result of a seed.
     pub(super) fn add(&mut self, run: &SeedResult) {
         self.seed_count += 1;
+        self.work += work_of(run.polls, run.details.as_ref().map_or(0, |it| it.syscalls));
         self.symptomatic_seed_count += u64::from(run.verdict == Verdict::Shown);
         if run.verdict != Verdict::Shown
             && self.first_seeds_without_symptoms.len() < LISTED_SEEDS_MAX
@@ -329,7 +349,12 @@ impl SweepTally {
         }
         for (name, value) in &run.measures {
             let first = || MetricSamples::new(run.units.get(name).cloned().unwrap_or_default());
-            self.metric_samples.entry(name.clone()).or_insert_with(first).add(*value, run.seed);
+            match self.metric_samples.get_mut(name) {
+                Some(samples) => samples.add(*value, run.seed),
+                None => {
+                    self.metric_samples.entry(name.clone()).or_insert(first()).add(*value, run.seed)
+                }
+            }
         }
     }
 

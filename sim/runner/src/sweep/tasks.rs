@@ -1,6 +1,6 @@
 //! Hands out the runs of a sweep to its workers: seeds in order, or the runs that a search plans.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,8 @@ struct Schedules {
     /// In a search it has no seeds, so it hands out second runs immediately.
     seeds: SeedSchedule<Box<SeedResult>>,
     search: Option<SearchSchedule>,
+    /// Given requests, which come before anything else.
+    requests: VecDeque<SeedRequest>,
     /// The number of first runs that may still start regardless of the deadline.
     guaranteed_runs: u64,
 }
@@ -50,6 +52,7 @@ impl TaskQueue {
         let schedules = Mutex::new(Schedules {
             seeds: SeedSchedule::new(seeds, done),
             search: None,
+            requests: VecDeque::new(),
             guaranteed_runs: 0,
         });
         TaskQueue { schedules, has_new_result: Condvar::new(), listed_aims, deadline: None }
@@ -58,6 +61,12 @@ impl TaskQueue {
     pub fn of_search(search: SearchSchedule) -> TaskQueue {
         let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
         lock_ignoring_poison(&queue.schedules).search = Some(search);
+        queue
+    }
+
+    pub fn of_requests(requests: Vec<SeedRequest>) -> TaskQueue {
+        let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
+        lock_ignoring_poison(&queue.schedules).requests = requests.into();
         queue
     }
 
@@ -72,12 +81,15 @@ impl TaskQueue {
         let first = |schedules: &mut Schedules, seed, aimed| {
             schedules.guaranteed_runs = schedules.guaranteed_runs.saturating_sub(1);
             Some(SeedTask {
-                request: SeedRequest { seed, aimed, is_rerun: false, costs: None },
+                request: SeedRequest { seed, aimed, is_rerun: false, costs: None, examines: false },
                 first_run: None,
             })
         };
         let mut schedules = lock_ignoring_poison(&self.schedules);
         while !stop() {
+            if let Some(request) = schedules.requests.pop_front() {
+                return Some(SeedTask { request, first_run: None });
+            }
             let is_late = schedules.guaranteed_runs == 0
                 && self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
             match schedules.seeds.next_task(worker, is_late) {
@@ -87,7 +99,13 @@ impl TaskQueue {
                 Some(ScheduledRun::Rerun(pending)) => {
                     let aimed = pending.first_result.aimed.clone();
                     let costs = pending.first_result.measured_costs.clone();
-                    let request = SeedRequest { seed: pending.seed, aimed, is_rerun: true, costs };
+                    let request = SeedRequest {
+                        seed: pending.seed,
+                        aimed,
+                        is_rerun: true,
+                        costs,
+                        examines: false,
+                    };
                     let first_run = Some((pending.first_result, pending.first_worker));
                     return Some(SeedTask { request, first_run });
                 }

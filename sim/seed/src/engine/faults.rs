@@ -6,6 +6,7 @@
 
 use host::unit::show_millis;
 
+use super::placement::{current_leader, reported_leader};
 use super::{Engine, FaultPlanEntry, RunPhase};
 use crate::Time;
 use crate::event::KernelEvent;
@@ -24,6 +25,13 @@ impl Engine {
         let mut world = shared.world();
         let history = shared.history();
         self.add_firing_plan_entries(&world, plan_entry);
+        let leader = current_leader(&world, &history);
+        self.report.leaders_at_faults.push(leader);
+        let placement = self.config.placements.get(plan_entry);
+        if let Some(placement) = placement {
+            self.node_mapping.update(placement, leader, event_host);
+            self.arm_placed_fault(&mut world, plan_entry + 1, at);
+        }
         let (plan, fault) = &self.config.fault_plan[plan_entry];
         let key = fault_stream_key(plan);
         let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_BEGIN);
@@ -31,9 +39,14 @@ impl Engine {
             FaultPlanEntry::Replayed(fired, timing) => {
                 control.replayed_power_losses = fired.recorded_survivors().cloned();
                 let all = &control.world.env.hosts;
-                let hosts = fired.hosts.iter().filter_map(|name| all.index_of(name)).collect();
-                let at = if timing.is_some() { at } else { fired.at };
-                (hosts, FiredFault { survivors: Vec::new(), at, ..fired.clone() })
+                let recorded = fired.hosts.iter().filter_map(|name| all.index_of(name));
+                let hosts: Vec<usize> = recorded.map(|host| self.node_mapping.get(host)).collect();
+                let at = if timing.is_some() || placement.is_some() { at } else { fired.at };
+                let mut fired = FiredFault { survivors: Vec::new(), at, ..fired.clone() };
+                if placement.is_some() {
+                    fired.hosts = hosts.iter().map(|host| control.host_name(*host)).collect();
+                }
+                (hosts, fired)
             }
             FaultPlanEntry::Sampled(sampled) => {
                 let hosts = select_hosts(&mut control, &history, sampled, event_host);
@@ -217,12 +230,7 @@ fn select_hosts(
         (0..nodes).filter(|h| !control.world.supervisor.is_fault_free(*h)).collect();
     let live: Vec<usize> =
         all.iter().copied().filter(|h| control.world.env.hosts[*h].has_process()).collect();
-    let has_role = |h: &usize, role: &str| history.host_roles[*h].is_some_and(|r| r.word == role);
-    let leader = live
-        .iter()
-        .copied()
-        .filter(|h| has_role(h, "leader"))
-        .max_by_key(|h| history.role_since[*h]);
+    let leader = reported_leader(control.world, history).filter(|host| live.contains(host));
     let leader = leader.or_else(|| guess_leader(control, history, &live));
     let sample = |control: &mut FaultControl<'_>, mut candidates: Vec<usize>, count: usize| {
         let mut out = Vec::new();

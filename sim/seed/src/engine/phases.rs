@@ -180,6 +180,9 @@ impl Engine {
     /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were
     /// due before the branch point are skipped.
     fn arm_plan_entries(&self, world: &mut World, history: &mut History, now: Time) {
+        if !self.config.placements.is_empty() {
+            return self.arm_placed_fault(world, 0, now);
+        }
         for plan_entry in self.armed_plan_entries.clone() {
             let entry = &self.config.fault_plan[plan_entry].0;
             if let Some(DrawnFault { recurrence: Some(recurrence), origin, .. }) =

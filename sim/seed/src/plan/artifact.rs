@@ -8,7 +8,7 @@
 //! `when = { event = "appended", on = "n1", nth = 3, after = "1ms" }`.
 //!
 //! Format 2 adds `[[final_survivors]]`, which record the final power loss, and `survivors = "sampled"`.
-//! A plan that needs neither is written in format 1.
+//! Format 3 adds [anchors](super::anchors). A plan is written in the lowest format that holds it.
 //!
 //! A saved plan records its result in `[expect]`, and hashes of its inputs in `[envelope]`.
 //! `format` in `[plan]` is the format version, 1 if omitted. Plan files are treated as untrusted
@@ -21,6 +21,7 @@ use std::time::Duration;
 use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration, show_duration};
 
+use super::anchors::{Anchor, Anchors};
 use super::expect::ExpectedOutcome;
 use super::losses::{FinalLoss, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
@@ -34,7 +35,9 @@ use crate::trigger::TriggerSource;
 use crate::verdict::FailureClass;
 
 /// The latest format version.
-const PLAN_FORMAT_VERSION: u64 = 2;
+const PLAN_FORMAT_VERSION: u64 = 3;
+/// The format of a plan that records losses, but has no anchors.
+const FORMAT_WITH_LOSSES: u64 = 2;
 
 /// The tables that record the final power loss.
 const FINAL_SURVIVORS_KEY: &str = "final_survivors";
@@ -52,6 +55,17 @@ impl Plan {
         registry: &Registry,
         nodes: u64,
     ) -> Result<Plan, Vec<Problem>> {
+        Plan::parse_with_anchors(file, text, registry, nodes).map(|(plan, _)| plan)
+    }
+
+    /// Like [`Plan::parse`], with the anchors if the file has any.
+    #[doc(hidden)]
+    pub fn parse_with_anchors(
+        file: &str,
+        text: &str,
+        registry: &Registry,
+        nodes: u64,
+    ) -> Result<(Plan, Option<Anchors>), Vec<Problem>> {
         let doc = TomlDoc::parse(file, text, "")?;
         let mut reader = SettingsReader::new(&doc);
         if let Some((key, why)) = find_fatal_plan_error(&mut reader) {
@@ -74,16 +88,29 @@ impl Plan {
         reader.declare_key("", FINAL_SURVIVORS_KEY);
         plan.mask = SkippedOps::read_tables(&mut reader);
         plan.expect = read_expect_table(&mut reader);
+        let anchors = Anchors::read(&mut reader, nodes);
         reader.finish();
-        if reader.problems.is_empty() { Ok(plan) } else { Err(reader.problems) }
+        if reader.problems.is_empty() { Ok((plan, anchors)) } else { Err(reader.problems) }
     }
 
     /// Serialises the plan in the format that `Plan::parse` reads. The faults in `drawn` are not
     /// included.
     pub fn to_toml(&self) -> String {
+        self.to_toml_with_anchors(None)
+    }
+
+    /// Like [`Plan::to_toml`], with anchors.
+    #[doc(hidden)]
+    pub fn to_toml_with_anchors(&self, anchors: Option<&Anchors>) -> String {
         let mut out = String::from("[plan]\n");
-        if self.exact.iter().any(|it| it.is_final_loss() || it.recorded_survivors().is_none()) {
+        if anchors.is_some() {
             let _ = writeln!(out, "format = {PLAN_FORMAT_VERSION}");
+        } else if self
+            .exact
+            .iter()
+            .any(|it| it.is_final_loss() || it.recorded_survivors().is_none())
+        {
+            let _ = writeln!(out, "format = {FORMAT_WITH_LOSSES}");
         }
         if let Some(scenario) = &self.scenario {
             let _ = writeln!(out, "scenario = {}", quote_toml_string(scenario));
@@ -104,8 +131,11 @@ impl Plan {
         if let Some(expect) = &self.expect {
             expect.write_toml(&mut out);
         }
-        for fault in self.exact.iter().filter(|fault| !fault.is_final_loss()) {
-            fault.write_toml(&mut out);
+        if let Some(anchors) = anchors {
+            anchors.write_table(&mut out);
+        }
+        for (index, fault) in self.exact.iter().enumerate().filter(|(_, it)| !it.is_final_loss()) {
+            fault.write_toml(anchors.and_then(|it| it.by_fault.get(&index)), &mut out);
         }
         if let Some(FinalLoss(survivors)) = FinalLoss::of_plan(self) {
             out.push('\n');
@@ -139,7 +169,7 @@ impl ExpectedOutcome {
 }
 
 impl FiredFault {
-    fn write_toml(&self, out: &mut String) {
+    fn write_toml(&self, anchor: Option<&Anchor>, out: &mut String) {
         let _ = writeln!(out, "\n[[fired]]\nkind = {}", quote_toml_string(&self.kind));
         let hosts: Vec<String> = self.hosts.iter().map(|h| quote_toml_string(h)).collect();
         let _ = writeln!(out, "hosts = [{}]", hosts.join(", "));
@@ -165,6 +195,9 @@ impl FiredFault {
         for (key, value) in &self.params {
             let _ = writeln!(out, "{key} = {}", quote_toml_string(value));
         }
+        if let Some(anchor) = anchor {
+            anchor.write_key(out);
+        }
         match self.recorded_survivors() {
             Some(survivors) => write_survivors(out, "fired.survivors", survivors),
             None => _ = writeln!(out, "survivors = \"{SAMPLED_KEYWORD}\""),
@@ -185,11 +218,11 @@ fn write_survivors(out: &mut String, array: &str, survivors: &SurvivorsByHost) {
     }
 }
 
-fn quote_toml_string(text: &str) -> String {
+pub(super) fn quote_toml_string(text: &str) -> String {
     toml::Value::String(text.to_string()).to_string()
 }
 
-fn format_duration_ns(ns: Time) -> String {
+pub(super) fn format_duration_ns(ns: Time) -> String {
     show_duration(Duration::from_nanos(ns))
 }
 

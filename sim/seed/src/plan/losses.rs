@@ -19,6 +19,12 @@ impl FiredFault {
         Some(&self.survivors).filter(|survivors| **survivors != sampled_survivors())
     }
 
+    /// Leaves it to the seed what this fault's power losses drop.
+    #[doc(hidden)]
+    pub fn sample_survivors(&mut self) {
+        self.survivors = sampled_survivors();
+    }
+
     /// Whether this is the record of the final power loss, and so no fault of the load phase.
     #[doc(hidden)]
     pub fn is_final_loss(&self) -> bool {

@@ -38,7 +38,8 @@ pub(super) fn build_world(
     env.cancel_flag.clone_from(&setup.cancel_flag);
     let details = scenario.details();
     if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
-        env.sites = SiteLog::recording(nodes, options.trace == Trace::Full);
+        env.sites =
+            SiteLog::recording(nodes, details.records_visits || options.trace == Trace::Full);
     }
     env.leader_guess = details.keys.top_level.guess_leader.then(|| LeaderGuess::new(nodes));
     env.scenario_names = details.names.for_programs(&streams);

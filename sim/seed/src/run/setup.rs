@@ -150,6 +150,8 @@ pub(super) fn build_run_setup(
         prepare_rounds,
         load_clients,
         fault_plan,
+        // A control run may leave out the faults.
+        placements: details.placements.iter().take(faults.len()).cloned().collect(),
         boot_phase_ns: nanos(scenario.head.boot),
         load_phase_ns: load_phase_ns(scenario, details, options.seed)
             .min(plan.load.unwrap_or(Time::MAX)),
@@ -202,7 +204,8 @@ pub fn final_fault_of(scenario: &Scenario, seed: u64) -> FinalFault {
 fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> FinalFault {
     let chance = details.keys.check.final_fault_chance;
     let has_fault = RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0);
-    if has_fault { scenario.settings_for_checks().final_fault } else { FinalFault::None }
+    let fault = details.final_fault.unwrap_or_else(|| scenario.settings_for_checks().final_fault);
+    if has_fault { fault } else { FinalFault::None }
 }
 
 /// The largest minority, in the seeds in which `check.majority_serves` cuts one off.

@@ -153,6 +153,8 @@ pub(super) fn build_outcome(
         evidence,
         activity: history.idle_meter.finish(healed.unwrap_or(virtual_ns)),
         sites: world.env.sites.take_reached(),
+        load_began_ns: load_began_at,
+        leaders_at_faults: report.leaders_at_faults,
         syscalls: world.env.stats.totals().syscalls,
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
         has_failed_setup: history.readiness.has_failed,

@@ -15,8 +15,10 @@ use super::Scenario;
 use super::names::{Names, nth_values};
 use super::settings::OptionalKeys;
 use crate::aim::{Aim, aimable_entries};
+use crate::check::FinalFault;
 use crate::costs::{CostStore, MeasuredCosts};
 use crate::doc::EffectiveSetting;
+use crate::engine::placement::Placement;
 use crate::model::tolerance::Opaque;
 use crate::plan::{FaultEntry, FaultSpec};
 use crate::registry::Params;
@@ -32,6 +34,12 @@ pub(crate) struct Details {
     pub defaulted_keys: BTreeSet<String>,
     /// Whether runs report their sites even without an aim.
     pub records_sites: bool,
+    /// Whether they also report the time of each visit.
+    pub records_visits: bool,
+    /// Where the faults of a plan fire, if not at their recorded times.
+    pub placements: Vec<Placement>,
+    /// Replaces the final fault of the seeds that have one.
+    pub final_fault: Option<FinalFault>,
     /// Whether runs end once they know how fast the service starts and fails over.
     pub is_timing_probe: bool,
     /// Whether any fault acts on lookups or addresses.
@@ -125,6 +133,24 @@ pub fn with_sites(scenario: &Scenario, aim: Option<&Aim>) -> Scenario {
         details.keys.top_level.aim = aim.clone();
     }
     scenario.clone().with_details(details)
+}
+
+/// A copy of `scenario` whose runs report every visit of a site.
+pub fn with_visits(scenario: &Scenario) -> Scenario {
+    let details = Details::clone(&scenario.details());
+    scenario.clone().with_details(Details { records_sites: true, records_visits: true, ..details })
+}
+
+/// A copy of `scenario` that reports its sites, and fires the faults of a plan as `placements` says.
+pub fn with_placements(scenario: &Scenario, placements: Vec<Placement>) -> Scenario {
+    let details = Details::clone(&scenario.details());
+    scenario.clone().with_details(Details { records_sites: true, placements, ..details })
+}
+
+/// A copy of `scenario` with another final fault.
+pub fn with_final_fault(scenario: &Scenario, fault: FinalFault) -> Scenario {
+    let details = Details::clone(&scenario.details());
+    scenario.clone().with_details(Details { final_fault: Some(fault), ..details })
 }
 
 /// A copy of `scenario` whose runs end as soon as their `service_times` are known.

@@ -174,7 +174,8 @@ impl Env {
     /// Reports a visit of a site by a host that [`SiteLog::watches`].
     pub fn visit_site(&mut self, visit: Visit, write_name: impl FnOnce(&mut String)) {
         let now = self.now();
-        for (plan_entry, after) in self.sites.visit(now, visit, write_name) {
+        let guessed_leader = self.leader_guess.as_ref().and_then(|guess| guess.leader());
+        for (plan_entry, after) in self.sites.visit(now, visit, guessed_leader, write_name) {
             // As after a rename, a replay at a fixed time must find the operation done.
             self.trigger_fault(plan_entry, visit.host, now + 1, after);
         }

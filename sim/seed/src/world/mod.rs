@@ -77,7 +77,7 @@ use progress::RunStatus;
 pub(crate) use scheduled_event::{EngineEvent, ScheduledEvent};
 pub(crate) use scheduler::TaskFuture;
 use scheduler::{CompletedRequest, FreedRequest, WaitReason};
-pub(crate) use sites::{SiteLog, Visit};
+pub(crate) use sites::{AwaitedVisit, SiteLog, Visit, Visitor};
 pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
 pub use storage::IoFaultKind;

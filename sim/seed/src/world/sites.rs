@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use host::invariant;
+
 use super::World;
 use super::faults::Countdown;
 use crate::Time;
@@ -24,6 +26,43 @@ struct SiteTrigger {
     /// The fault's hosts, if it names them. The last visit must be by one of them.
     targets: Option<Vec<usize>>,
     countdown: Countdown,
+}
+
+/// Whose visits count.
+#[derive(Clone, Copy)]
+pub(crate) enum Visitor {
+    Node(usize),
+    Leader,
+    NotLeader,
+    Any,
+}
+
+/// The visit that the next fault of an anchored plan waits for.
+pub(crate) struct AwaitedVisit {
+    pub plan_entry: usize,
+    pub site: SiteId,
+    pub visitor: Visitor,
+    pub not_before: Time,
+    /// The number of visits until the fault fires.
+    pub left: u64,
+    pub after_ns: Time,
+}
+
+impl AwaitedVisit {
+    /// Counts a visit, and returns whether it fires the fault.
+    fn count(&mut self, now: Time, site: SiteId, host: usize, leader: Option<usize>) -> bool {
+        let is_visitor = match self.visitor {
+            Visitor::Node(node) => node == host,
+            Visitor::Leader => leader == Some(host),
+            Visitor::NotLeader => leader != Some(host),
+            Visitor::Any => true,
+        };
+        if is_visitor && site == self.site && now >= self.not_before {
+            self.left = self.left.saturating_sub(1);
+            return self.left == 0;
+        }
+        false
+    }
 }
 
 /// What a node is doing, apart from the name of the site.
@@ -62,6 +101,9 @@ pub(crate) struct SiteLog {
     reached: BTreeMap<SiteId, ReachedSite>,
     count_by_kind: BTreeMap<SiteKind, usize>,
     triggers: Vec<SiteTrigger>,
+    awaited: Option<AwaitedVisit>,
+    /// The node that last reported the role `leader`, until it reports another.
+    leader: Option<usize>,
     /// By sender and receiver: the time of the last message, and the number since the last silence.
     links: BTreeMap<(usize, usize), (Time, u32)>,
     /// A buffer for the name of the current site.
@@ -114,6 +156,15 @@ impl SiteLog {
         self.triggers.push(SiteTrigger { site, follows, targets, countdown });
     }
 
+    pub fn await_visit(&mut self, visit: AwaitedVisit) {
+        invariant!(self.awaited.is_none(), "two anchored faults wait at the same time");
+        self.awaited = Some(visit);
+    }
+
+    pub fn on_role(&mut self, host: usize, is_leader: bool) {
+        self.leader = if is_leader { Some(host) } else { self.leader.filter(|it| *it != host) };
+    }
+
     /// Prevents all waiting faults from firing.
     pub fn drop_triggers(&mut self) {
         self.triggers.clear();
@@ -130,6 +181,7 @@ impl SiteLog {
         &mut self,
         now: Time,
         Visit { host, kind, has_unsynced, can_tear }: Visit,
+        guessed_leader: Option<usize>,
         write_name: impl FnOnce(&mut String),
     ) -> Vec<(usize, Time)> {
         let stage = self.stages[host];
@@ -180,7 +232,11 @@ impl SiteLog {
             };
             self.reached.insert(id, site);
         }
-        self.fire_triggers(id, host)
+        let mut fired = self.fire_triggers(id, host);
+        let leader = self.leader.or(guessed_leader);
+        let awaited = self.awaited.take_if(|it| it.count(now, id, host, leader));
+        fired.extend(awaited.map(|it| (it.plan_entry, it.after_ns)));
+        fired
     }
 
     fn fire_triggers(&mut self, id: SiteId, host: usize) -> Vec<(usize, Time)> {

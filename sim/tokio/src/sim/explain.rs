@@ -9,6 +9,7 @@ use host::NoteKind;
 use host::text::shell_quote;
 use report::run::files::RunOutputFiles;
 use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport};
+use runner::anchored::PlanSearch;
 use runner::changes::RunOverrides;
 use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
 use runner::error::Error;
@@ -92,7 +93,18 @@ impl Test {
     }
 
     pub fn replay_plan(&self, path: PathBuf) -> Result<TestResult, Error> {
-        self.report(&self.run_of_plan(path)?)
+        let run = self.run_of_plan(path)?;
+        let Test { session, name, directory, .. } = self;
+        let Some(search) =
+            PlanSearch::run(session, name, None, &run.overrides, directory, &|| false)?
+        else {
+            return self.report(&run);
+        };
+        if let Some(path) = search.found.and_then(|found| found.plan_path) {
+            return self.report(&self.run_of_plan(path)?);
+        }
+        let text = format!("the plan {}\n", search.report);
+        Ok(if search.report.reached > 0 { Ok(text) } else { Err(text) })
     }
 
     fn run_of_plan(&self, path: PathBuf) -> Result<Run, Error> {
@@ -248,7 +260,8 @@ impl Test {
         let time = (SHRINK_RUNS * started_at.elapsed()).clamp(SHRINK_TIME_MIN, SHRINK_TIME_MAX);
         let budget = ShrinkBudget::new(time, runner::parallel::jobs_or_cpu_count(None));
         let shrinker = Shrinker::new(&self.session, scenario, options, &outcome, failure)?;
-        let result = shrinker.run(budget, &|| false, &mut |_| {});
+        let mut result = shrinker.run(budget, &|| false, &mut |_| {});
+        result.anchor(&self.session, options, budget.jobs, &|| false);
         // The plan has the aimed faults, so it needs no overrides.
         let directory = &self.directory;
         let saved =

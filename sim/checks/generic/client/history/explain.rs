@@ -93,7 +93,16 @@ impl ViolationExplainer<'_> {
         };
         if let Some((anomaly, details, related)) = self.diagnose_register_read(blamed) {
             let (label, kind) = match anomaly {
-                ReadAnomaly::Stale => headline("stale read", ViolationKind::new("stale_read")),
+                ReadAnomaly::Stale => {
+                    let (label, mut kind) =
+                        headline("stale read", ViolationKind::new("stale_read"));
+                    let missed = related.first().map(|it| &self.prepared_history.operations[*it]);
+                    kind.lost_operation = missed.map(|write| match written_value(&write.request) {
+                        Some(Datum::Absent) => "delete".to_string(),
+                        _ => write.request.f.clone(),
+                    });
+                    (label, kind)
+                }
                 ReadAnomaly::FailedWrite => (
                     "a failed write took effect".into(),
                     ViolationKind::new("failed_write_applied"),

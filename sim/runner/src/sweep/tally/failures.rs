@@ -6,10 +6,14 @@ use host::unit::Ratio;
 use seed::evidence::ViolationKind;
 use seed::outcome::{FailureClass, Verdict};
 
+use super::causes::Candidate;
 use super::{FailedSeed, FailureExample, FailuresOfKind, SweepTally};
 use crate::result::SeedResult;
+use crate::root_cause::{Difference, FailureCause, difference};
 use crate::signature::violation_signature;
-use crate::sweep::known::{FailureKindKey, Frequency, KnownFailure, KnownFailures, MESSAGE_CODE};
+use crate::sweep::known::{
+    FailureKindKey, Frequency, KnownCause, KnownFailure, KnownFailures, MESSAGE_CODE,
+};
 use crate::sweep::reworded::legacy_violation_text;
 use crate::text::truncate_with_ellipsis;
 
@@ -28,9 +32,7 @@ const BESIDE_KNOWN_CODE: &str = "beside_known_failure";
 
 impl SweepTally {
     pub(super) fn record_failure(&mut self, run: &SeedResult, exit_code: i32) {
-        let mut failed_seed = failed_seed(run);
-        let mut reason = truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX);
-        let mut at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
+        let FailureExample { mut failed_seed, mut at_ns, mut reason, death } = example_of(run);
         let mut kind = violation_kind(run, &failed_seed, &reason);
         let key_of = |seed: &FailedSeed, kind: &ViolationKind| {
             FailureKindKey::new(&run.scenario, &seed.class, &seed.check, kind)
@@ -58,7 +60,7 @@ impl SweepTally {
         {
             self.listed_failures.push(failed_seed.clone());
         }
-        let death = run.death().filter(|_| kind.code != BESIDE_KNOWN_CODE);
+        let death = death.filter(|_| kind.code != BESIDE_KNOWN_CODE);
         let example = FailureExample { failed_seed, at_ns, reason, death };
         let of_check =
             self.failures_by_check.entry((key.class.clone(), key.check.clone())).or_default();
@@ -68,15 +70,21 @@ impl SweepTally {
         }
         let checks = run.violations.iter().map(|violation| &violation.check);
         let others: Vec<String> = checks.filter(|check| **check != key.check).cloned().collect();
-        let of_kind = self.failures_by_kind.entry(key).or_insert(FailuresOfKind {
+        let can_be_examined = kind.code != BESIDE_KNOWN_CODE;
+        let of_kind = self.failures_by_kind.entry(key).or_insert_with(|| FailuresOfKind {
             seeds: Vec::new(),
-            first_example: example,
+            first_example: example.clone(),
+            candidates: Vec::new(),
+            examined: Vec::new(),
             kind,
             also_violated: BTreeSet::new(),
             exit_code,
         });
         of_kind.seeds.push(run.seed);
         of_kind.also_violated.extend(others);
+        if can_be_examined {
+            Candidate::add_to(&mut of_kind.candidates, run, &example);
+        }
     }
 
     /// Whether an entry in format known 1 matches the failure.
@@ -105,10 +113,10 @@ impl SweepTally {
         now.is_much_higher_than(before, test_count).then_some(before)
     }
 
-    /// Whether `fail_on_new_only` ignores the failures of this kind.
+    /// Whether `fail_on_new_only` ignores all failures of this kind.
     pub fn is_excused(&self, key: &FailureKindKey) -> bool {
         self.fail_on_new_only
-            && self.known_failure_kinds.contains(key)
+            && self.has_only_known_causes(key)
             && self.exceeded_frequency(key).is_none()
     }
 
@@ -133,13 +141,47 @@ impl SweepTally {
         self.fail_on_new_only && !self.is_biased_sample && hidden > limit
     }
 
-    /// Adds the sweep's kinds of failure to `known`.
+    /// Adds the sweep's failures to `known`. With `is_sample`, it also removes those of `scenario` that
+    /// so many seeds would have shown again.
     #[doc(hidden)]
-    pub fn remember_in(&self, known: &mut KnownFailures) {
-        for (key, failures) in &self.failures_by_kind {
-            let also = failures.also_violated.clone();
-            known.add(KnownFailure::new(key, &failures.kind, also, self.frequency(failures)));
+    pub fn remember_in(&self, known: &mut KnownFailures, scenario: &str, is_sample: bool) {
+        let is_sample = is_sample && !self.is_biased_sample;
+        if is_sample {
+            let is_present = |key: &FailureKindKey| self.failures_by_kind.contains_key(key);
+            known.forget_absent(scenario, self.fresh_count(), is_present);
         }
+        for (key, failures) in &self.failures_by_kind {
+            let mut failure = KnownFailure::new(key, &failures.kind);
+            failure.also.clone_from(&failures.also_violated);
+            failure.frequency = self.frequency(failures);
+            failure.swarm_of.clone_from(&self.swarm_of);
+            failures.examined.iter().for_each(|it| failure.add_cause(it.cause.clone(), 1));
+            known.add(failure, is_sample);
+        }
+    }
+
+    /// Whether the known failures excuse a run with this cause, or may before that is known.
+    pub(crate) fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool {
+        let FailureExample { failed_seed, reason, .. } = example_of(run);
+        let kind = violation_kind(run, &failed_seed, &reason);
+        let key = FailureKindKey::new(&run.scenario, &failed_seed.class, &failed_seed.check, &kind);
+        let known = self.known_failures.causes_of(&key);
+        let is_near = |it: &KnownCause| {
+            cause.and_then(|cause| difference(&it.cause, cause)) <= Some(Difference::Operation)
+        };
+        self.fail_on_new_only
+            && self.known_failure_kinds.contains(&key)
+            && (known.is_empty() || known.iter().any(is_near))
+    }
+}
+
+/// A failed run, with the time and the text of its first violation.
+pub(super) fn example_of(run: &SeedResult) -> FailureExample {
+    FailureExample {
+        failed_seed: failed_seed(run),
+        at_ns: run.violations.first().map_or(run.virtual_ns, |first| first.at_ns),
+        reason: truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX),
+        death: run.death(),
     }
 }
 

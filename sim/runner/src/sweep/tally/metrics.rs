@@ -1,5 +1,7 @@
 //! How a metric is distributed over the seeds of a sweep.
 
+use std::ops::Range;
+
 use host::statistics::quantile;
 
 const HISTOGRAM_BINS: usize = 24;
@@ -48,25 +50,30 @@ pub struct MetricSummary<'a> {
 #[derive(Clone, Debug)]
 pub(super) struct MetricSamples {
     unit: String,
-    /// With their seeds.
-    values: Vec<(f64, u64)>,
+    values: Vec<f64>,
+    /// Their seeds. A merged sweep has millions, nearly all consecutive.
+    seeds: Vec<Range<u64>>,
 }
 
 impl MetricSamples {
     pub fn new(unit: String) -> MetricSamples {
-        MetricSamples { unit, values: Vec::new() }
+        MetricSamples { unit, values: Vec::new(), seeds: Vec::new() }
     }
 
     pub fn add(&mut self, value: f64, seed: u64) {
-        self.values.push((value, seed));
+        self.values.push(value);
+        match self.seeds.last_mut().filter(|range| range.end == seed) {
+            Some(range) => range.end += 1,
+            None => self.seeds.push(seed..seed.saturating_add(1)),
+        }
     }
 
     pub fn by_seed(&self) -> impl Iterator<Item = (u64, f64)> {
-        self.values.iter().map(|(value, seed)| (*seed, *value))
+        self.seeds.iter().cloned().flatten().zip(self.values.iter().copied())
     }
 
     pub fn summarise(&self, name: &str) -> Option<MetricSummary<'_>> {
-        let mut sorted = self.values.clone();
+        let mut sorted: Vec<_> = self.by_seed().map(|(seed, value)| (value, seed)).collect();
         sorted.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
         let at = |ppm| quantile(&sorted, ppm).map(|(value, _)| *value);
         let [min, max] = [at(0)?, at(1_000_000)?];

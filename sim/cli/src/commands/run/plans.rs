@@ -1,0 +1,75 @@
+//! The replays that `--plan` and `--keep-plan` add for anchors, with a progress line.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kernel::anchored::{PlanSearch, anchor_failure};
+use kernel::changes::RunOverrides;
+use kernel::error::Error;
+use kernel::files::write_atomically;
+use kernel::outcome::OutcomeWithEvidence;
+use kernel::parallel::jobs_or_cpu_count;
+use kernel::replay::exact_replay_plan;
+use kernel::run::Options;
+use kernel::scenario::Scenario;
+use kernel::session::Session;
+use report::progress::{ProgressLine, run_with_progress_updates};
+use report::terminal::print_stderr;
+
+/// About the longest that these replays take, for the progress line.
+const SEARCH_SECONDS: u64 = 30;
+const ANCHORING_SECONDS: u64 = 10;
+
+fn with_progress<T: Send>(label: &str, seconds: u64, work: impl FnOnce() -> T + Send) -> T {
+    let mut progress = ProgressLine::new(label, seconds);
+    let result = run_with_progress_updates(|| progress.tick_elapsed(), work);
+    progress.clear();
+    result
+}
+
+/// Looks for the failure of an anchored plan that passes as it is.
+pub fn search_plan(
+    session: &Session,
+    scenario_name: &str,
+    seed: Option<u64>,
+    overrides: &RunOverrides,
+) -> Result<Option<PlanSearch>, Error> {
+    if overrides.plan_path.is_none() {
+        return Ok(None);
+    }
+    let directory = session.state_dir("plans");
+    let search = with_progress("searching around the plan's anchors", SEARCH_SECONDS, || {
+        PlanSearch::run(session, scenario_name, seed, overrides, &directory, &|| false)
+    })?;
+    if let Some(PlanSearch { report, found: Some(_) }) = &search {
+        print_stderr(&format!(
+            "this build runs the plan differently; run {} of a search around its anchors fails\n",
+            report.runs
+        ));
+    }
+    Ok(search)
+}
+
+/// Saves the plan of `run`, with anchors if it has failed.
+pub fn keep_plan(
+    session: &Session,
+    path: &Path,
+    overrides: &RunOverrides,
+    (scenario, options): (&Arc<Scenario>, &Options),
+    run: &OutcomeWithEvidence,
+) -> Result<(), Error> {
+    let mut plan = exact_replay_plan(session, overrides, scenario, options, &run.outcome)?;
+    run.final_loss.record_in(&mut plan);
+    // First without anchors, so that an interrupt loses only those.
+    if path.is_file() || !path.exists() {
+        write_atomically(path, &plan.to_toml())?;
+    }
+    let anchored = with_progress("anchoring the plan", ANCHORING_SECONDS, || {
+        anchor_failure(scenario, session.registry, options, plan, jobs_or_cpu_count(None), &|| {
+            false
+        })
+    });
+    write_atomically(path, &anchored.to_toml())?;
+    print_stderr(&format!("plan saved to {}\n", path.display()));
+    Ok(())
+}

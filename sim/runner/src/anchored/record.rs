@@ -1,0 +1,245 @@
+//! Finds the anchors of a failing plan, and measures how often variations around them fail.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use host::internal::minimise::minimise;
+use seed::Time;
+use seed::history::Trace;
+use seed::internal::{Anchor, Anchors, ReachedSite, RunError, SiteAnchor, SiteKind, with_visits};
+use seed::outcome::OutcomeWithEvidence;
+use seed::plan::{FiredFault, Plan};
+use seed::registry::Registry;
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use super::search::{ROUND_SIZE, has_held, is_expected, run_round};
+use super::variation::{RequiredSite, SeenSites, Subject, node_index};
+use crate::parallel::ShouldStopFn;
+use crate::replayer::{Replayer, WORK_PER_SECOND, work_of};
+use crate::root_cause::examine;
+use crate::sweep::default_seed_timeout;
+
+/// The work for dropping the faults that the failure does not need, and that for the trials.
+const DROPPING_WORK_MAX: u64 = 3 * WORK_PER_SECOND;
+const TRIAL_WORK_MAX: u64 = 5 * WORK_PER_SECOND;
+/// The cause of a run that costs more is not examined.
+const EXAMINED_WORK_MAX: u64 = 2 * WORK_PER_SECOND;
+const TRIALS_MAX: u64 = 48;
+/// A site is no anchor if more than this share of all moments follow it as closely as the fault does.
+const COINCIDENCE_MAX: f64 = 0.3;
+/// Below this share, the failure may depend on the site.
+const REQUIRED_COINCIDENCE_MAX: f64 = 0.05;
+/// Log lines and other hosts are less likely than a host's own operations to be what matters.
+const INDIRECT_PENALTY: f64 = 4.0;
+/// Moments that are this close count as the same.
+const RESOLUTION_NS: Time = 20_000;
+
+/// A plan, with its anchors if it has any.
+#[derive(Clone, Debug)]
+pub struct AnchoredPlan {
+    /// What replays the recorded run exactly.
+    pub plan: Plan,
+    /// `None` for a plan in format 1 or 2.
+    pub anchors: Option<Anchors>,
+}
+
+impl AnchoredPlan {
+    /// The text of its file.
+    pub fn to_toml(&self) -> String {
+        self.plan.to_toml_with_anchors(self.anchors.as_ref())
+    }
+}
+
+/// Adds anchors to `plan`, which fails as its `[expect]` says if it is run with `options`. It gets none
+/// if `stop` ends the replays, or if they do not fail.
+pub fn anchor_failure(
+    scenario: &Arc<Scenario>,
+    registry: &'static Registry,
+    options: &Options,
+    plan: Plan,
+    jobs: usize,
+    stop: ShouldStopFn<'_>,
+) -> AnchoredPlan {
+    let options = Options { trace: Trace::Off, window: 0..0, look_at: None, ..options.clone() };
+    let replayer = Replayer::new(registry, stop, default_seed_timeout(scenario));
+    let anchors = find_anchors(&replayer, scenario, &options, &plan, jobs);
+    AnchoredPlan { plan, anchors: anchors.ok().flatten() }
+}
+
+fn find_anchors(
+    replayer: &Replayer<'_>,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    plan: &Plan,
+    jobs: usize,
+) -> Result<Option<Anchors>, RunError> {
+    let Some(expect) = &plan.expect else { return Ok(None) };
+    let options_with = |indices: &[usize]| {
+        let mut exact: Vec<_> = indices.iter().rev().map(|it| plan.exact[*it].clone()).collect();
+        exact.extend(plan.exact.iter().filter(|it| it.is_final_loss()).cloned());
+        Options { plan: Some(Plan { exact, ..plan.clone() }), ..options.clone() }
+    };
+    // The latest faults are dropped first, because that leaves the run the same for longest.
+    let all: Vec<usize> =
+        (0..plan.exact.len()).rev().filter(|it| !plan.exact[*it].is_final_loss()).collect();
+    let needed = minimise(&all, &mut |indices: &[usize]| {
+        let run = (replayer.work() < DROPPING_WORK_MAX)
+            .then(|| replayer.run(scenario, &options_with(indices)).ok())??;
+        Some(is_expected(expect, &run, scenario))
+    });
+    let needed_options = options_with(&needed.items);
+    let run = replayer.run(&Arc::new(with_visits(scenario)), &needed_options)?;
+    if !is_expected(expect, &run, scenario) {
+        return Ok(None);
+    }
+    let mut anchors = Anchors {
+        by_fault: anchors_of(&run, plan, &needed.items),
+        cause: (work_of(run.outcome.polls, run.syscalls) <= EXAMINED_WORK_MAX)
+            .then(|| examine(replayer, scenario, &needed_options, &run))
+            .transpose()?,
+        ..Anchors::default()
+    };
+    let mut seen = SeenSites::default();
+    seen.add(run.sites.as_deref().unwrap_or_default());
+    let trials = run_trials(
+        replayer,
+        Subject { scenario, options, plan, anchors: &anchors },
+        &mut seen,
+        jobs,
+    )?;
+    anchors.trial_count = trials.at_site.count + trials.by_time.count;
+    anchors.hit_count = trials.at_site.hit_count + trials.by_time.hit_count;
+    anchors.known_sites = seen.stem_ids().collect();
+    if !trials.confirm_site() {
+        anchors
+            .by_fault
+            .values_mut()
+            .flat_map(|it| &mut it.site)
+            .for_each(|it| it.is_required = false);
+    }
+    Ok(Some(anchors))
+}
+
+#[derive(Default)]
+struct Hits {
+    count: u64,
+    hit_count: u64,
+}
+
+/// The variations on the recording build, by whether they waited for the required site.
+#[derive(Default)]
+struct Trials {
+    at_site: Hits,
+    by_time: Hits,
+    has_reached_site: bool,
+}
+
+impl Trials {
+    /// Whether the failure depends on the site. If it is a coincidence, a later build that lacks it
+    /// still has the situation.
+    fn confirm_site(&self) -> bool {
+        let Trials { at_site, by_time, has_reached_site } = self;
+        *has_reached_site
+            && at_site.hit_count > 0
+            && at_site.hit_count * by_time.count >= 2 * by_time.hit_count * at_site.count
+    }
+}
+
+fn run_trials(
+    replayer: &Replayer<'_>,
+    subject: Subject<'_>,
+    seen: &mut SeenSites,
+    jobs: usize,
+) -> Result<Trials, RunError> {
+    let mut trials = Trials::default();
+    let Some(expect) = &subject.plan.expect else { return Ok(trials) };
+    let work_max = replayer.work() + TRIAL_WORK_MAX;
+    for first in (0..TRIALS_MAX).step_by(ROUND_SIZE as usize) {
+        if replayer.work() >= work_max {
+            break;
+        }
+        for (variation, run) in run_round(replayer, subject, first, seen, jobs)? {
+            let is_hit = is_expected(expect, &run, subject.scenario);
+            let is_at_site = variation.required_site == RequiredSite::Awaited;
+            trials.has_reached_site |= is_at_site && (is_hit || has_held(&variation, &run));
+            let hits = if is_at_site { &mut trials.at_site } else { &mut trials.by_time };
+            hits.count += 1;
+            hits.hit_count += u64::from(is_hit);
+        }
+    }
+    Ok(trials)
+}
+
+/// The anchors of the faults of `run`, by their `indices` in `plan`.
+fn anchors_of(
+    run: &OutcomeWithEvidence,
+    plan: &Plan,
+    indices: &[usize],
+) -> BTreeMap<usize, Anchor> {
+    let mut anchors = BTreeMap::new();
+    let mut previous_at = run.load_began_ns;
+    let mut least_coincidence = (REQUIRED_COINCIDENCE_MAX, None);
+    for (fault, leader) in run.outcome.fired.iter().zip(&run.leaders_at_faults) {
+        let is_same = |index: &&usize| {
+            let planned = &plan.exact[**index];
+            (&planned.kind, &planned.hosts, planned.origin)
+                == (&fault.kind, &fault.hosts, fault.origin)
+                && !anchors.contains_key(*index)
+        };
+        let Some(&index) = indices.iter().rev().find(is_same).filter(|_| !fault.hosts.is_empty())
+        else {
+            continue;
+        };
+        let sites = run.sites.iter().flatten();
+        let candidates =
+            sites.filter_map(|site| site_anchor(site, fault, previous_at, run.outcome.load_ns));
+        let best = candidates.min_by(|one, other| one.0.total_cmp(&other.0));
+        if let Some((coincidence, _)) = best.as_ref().filter(|it| it.0 <= least_coincidence.0) {
+            least_coincidence = (*coincidence, Some(index));
+        }
+        let anchor = Anchor {
+            offset_ns: fault.at.saturating_sub(run.load_began_ns),
+            leader: leader.map(|node| format!("n{}", node + 1)),
+            site: best.map(|(_, site)| site),
+        };
+        anchors.insert(index, anchor);
+        previous_at = fault.at;
+    }
+    let required = least_coincidence.1.and_then(|index| anchors.get_mut(&index)?.site.as_mut());
+    required.into_iter().for_each(|site| site.is_required = true);
+    anchors
+}
+
+/// The last visit of `site` between the previous fault and `fault`, and the share of the load that
+/// follows a visit as closely.
+fn site_anchor(
+    site: &ReachedSite,
+    fault: &FiredFault,
+    previous_at: Time,
+    load_ns: Time,
+) -> Option<(f64, SiteAnchor)> {
+    // A message is a site only while a change is unsynced, which is just what a fix ends.
+    if site.kind == SiteKind::Send {
+        return None;
+    }
+    let visits = || site.timeline.iter().filter(|(at, _)| (previous_at..fault.at).contains(at));
+    let is_target = |node: usize| fault.hosts.iter().any(|host| node_index(host) == Some(node));
+    let (at, node) = *visits().rfind(|(_, node)| is_target(*node)).or(visits().next_back())?;
+    // A fault fires one nanosecond after its site at the earliest.
+    let after_ns = fault.at - at - 1;
+    let own_visits = site.timeline.iter().filter(|(_, visitor)| *visitor == node).count();
+    let mut coincidence =
+        (after_ns + RESOLUTION_NS) as f64 * own_visits as f64 / load_ns.max(1) as f64;
+    for is_indirect in [site.kind == SiteKind::Log, !is_target(node)] {
+        coincidence *= if is_indirect { INDIRECT_PENALTY } else { 1.0 };
+    }
+    let anchor = SiteAnchor {
+        name: site.name.clone(),
+        host: format!("n{}", node + 1),
+        nth: visits().filter(|(_, visitor)| *visitor == node).count() as u64,
+        after_ns,
+        is_required: false,
+    };
+    (coincidence <= COINCIDENCE_MAX).then_some((coincidence, anchor))
+}

@@ -1,0 +1,72 @@
+//! Runs variations of one failing run, and counts what they cost.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use host::backend::Attachment;
+use seed::internal::{Cancellation, RunError, try_run_until};
+use seed::outcome::OutcomeWithEvidence;
+use seed::registry::Registry;
+use seed::run::Options;
+use seed::scenario::Scenario;
+
+use crate::parallel::ShouldStopFn;
+
+/// The cost of a syscall, in polls.
+const SYSCALL_WORK: u64 = 8;
+/// The cost of starting a run, in polls.
+const START_WORK: u64 = 500;
+/// About one second of CPU time. A limit on work instead of time gives the same result on every machine.
+pub(crate) const WORK_PER_SECOND: u64 = 200_000;
+
+/// What a run has cost, in polls.
+pub(crate) fn work_of(polls: u64, syscalls: u64) -> u64 {
+    START_WORK + polls + syscalls * SYSCALL_WORK
+}
+
+pub(crate) struct Replayer<'a> {
+    pub registry: &'static Registry,
+    stop: ShouldStopFn<'a>,
+    /// With other faults, a node may compute for ever.
+    run_timeout: Duration,
+    work: AtomicU64,
+}
+
+impl<'a> Replayer<'a> {
+    pub fn new(
+        registry: &'static Registry,
+        stop: ShouldStopFn<'a>,
+        run_timeout: Duration,
+    ) -> Replayer<'a> {
+        Replayer { registry, stop, run_timeout, work: AtomicU64::new(0) }
+    }
+
+    /// The work of all runs so far.
+    pub fn work(&self) -> u64 {
+        self.work.load(Ordering::Relaxed)
+    }
+
+    pub fn run(
+        &self,
+        scenario: &Arc<Scenario>,
+        options: &Options,
+    ) -> Result<OutcomeWithEvidence, RunError> {
+        self.run_attached(scenario, options, None)
+    }
+
+    pub fn run_attached(
+        &self,
+        scenario: &Arc<Scenario>,
+        options: &Options,
+        attachment: Option<Attachment>,
+    ) -> Result<OutcomeWithEvidence, RunError> {
+        let started_at = Instant::now();
+        let is_over = || started_at.elapsed() >= self.run_timeout || (self.stop)();
+        let until = Cancellation::when(&is_over);
+        let run =
+            try_run_until(scenario, self.registry, options, Default::default(), attachment, until)?;
+        self.work.fetch_add(work_of(run.outcome.polls, run.syscalls), Ordering::Relaxed);
+        Ok(run)
+    }
+}

@@ -1,0 +1,260 @@
+//! Groups the failures of a sweep by cause. A kind of failure may have several causes, and one cause
+//! may show as several kinds. Only a sample is examined; the rest of a kind counts with its most common cause.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use seed::outcome::FailureClass;
+
+use super::failures::example_of;
+use super::{FailureExample, FailuresOfKind, SweepTally};
+use crate::hash::short_hash;
+use crate::replayer::work_of;
+use crate::result::SeedResult;
+use crate::root_cause::{Difference, FailureCause, Symptom, difference};
+use crate::sweep::known::{FailureKindKey, Frequency, KnownCause};
+
+/// The most failures of one kind from which a sample is drawn.
+const CANDIDATES_MAX: usize = 2_000;
+/// Only this many kinds are examined. A sweep with more is red in any case.
+const EXAMINED_KINDS_MAX: usize = 40;
+
+/// A failed run that replays can examine.
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub seed: u64,
+    pub work: u64,
+    /// Its place in the order in which its kind is examined.
+    pub rank: usize,
+    /// A hash of the kinds of fault that had an effect.
+    faults: String,
+}
+
+impl Candidate {
+    pub(super) fn add_to(
+        candidates: &mut Vec<Candidate>,
+        run: &SeedResult,
+        example: &FailureExample,
+    ) {
+        let hit_limit = matches!(run.class, Some(FailureClass::Memory | FailureClass::Time));
+        let can_replay = example.failed_seed.rerun_shows_violation() && run.branch.is_none();
+        if can_replay && !hit_limit && candidates.len() < CANDIDATES_MAX {
+            let kinds = run.faults.iter().filter(|it| it.effects > 0).map(|it| it.kind.as_str());
+            let syscalls = run.details.as_ref().map_or(0, |details| details.syscalls);
+            candidates.push(Candidate {
+                seed: run.seed,
+                work: work_of(run.polls, syscalls),
+                rank: 0,
+                faults: short_hash(kinds.collect::<String>().as_bytes()),
+            });
+        }
+    }
+}
+
+/// A failure whose cause is known.
+#[derive(Clone, Debug)]
+pub(super) struct ExaminedFailure {
+    example: FailureExample,
+    pub cause: FailureCause,
+}
+
+/// The failures of a sweep that one bug explains.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FailuresOfCause<'a> {
+    /// The kinds as which it shows, the most common first.
+    pub kinds: Vec<&'a FailureKindKey>,
+    /// What the replays of `example` have shown, if it was examined.
+    pub cause: Option<&'a FailureCause>,
+    /// In ascending order.
+    pub seeds: Vec<u64>,
+    /// A failure of the first kind.
+    pub example: &'a FailureExample,
+    /// Whether the known failures have it.
+    pub is_known: bool,
+    /// Whether it does not fail the sweep for that reason.
+    pub is_excused: bool,
+    /// Whether the known failures have its kind, but only with other causes.
+    pub has_new_cause: bool,
+    also_violated: &'a BTreeSet<String>,
+}
+
+impl FailuresOfCause<'_> {
+    fn symptom(&self) -> Symptom<'_> {
+        Symptom { kind: self.kinds[0], also_violated: self.also_violated }
+    }
+
+    /// Whether both look like one bug, whichever scenarios they are from.
+    pub fn is_like(&self, other: &FailuresOfCause<'_>) -> bool {
+        let status = |it: &FailuresOfCause<'_>| (it.is_known, it.is_excused, it.has_new_cause);
+        status(self) == status(other)
+            && match self.cause.zip(other.cause) {
+                Some((own, others)) => self.symptom().is_one_bug(own, other.symptom(), others),
+                None => self.symptom().is_same_kind(other.symptom()),
+            }
+    }
+}
+
+impl SweepTally {
+    /// The failures in the order in which they are examined: one of each kind in turn. Within a kind,
+    /// runs with new combinations of faults come first, because a second bug has its own triggers.
+    pub(crate) fn failures_to_examine(&self, per_kind_max: usize) -> Vec<Candidate> {
+        let mut all = Vec::new();
+        for failures in self.failures_by_kind.values().take(EXAMINED_KINDS_MAX) {
+            let mut counts = BTreeMap::<&str, usize>::new();
+            let mut candidates: Vec<_> = (failures.candidates.iter())
+                .map(|it| {
+                    (*counts.entry(&it.faults).and_modify(|count| *count += 1).or_default(), it)
+                })
+                .collect();
+            candidates.sort_by_key(|(earlier_count, it)| (*earlier_count, it.seed));
+            let ranked = candidates.into_iter().zip(0..per_kind_max);
+            all.extend(ranked.map(|((_, it), rank)| Candidate { rank, ..it.clone() }));
+        }
+        all.sort_by_key(|it| (it.rank, it.seed));
+        all
+    }
+
+    /// Adds the result of an examination, unless the failure has not recurred in it.
+    pub(crate) fn add_examined(&mut self, run: &SeedResult) {
+        let mut kinds = self.failures_by_kind.values_mut();
+        let failures = kinds.find(|it| it.candidates.iter().any(|it| it.seed == run.seed));
+        if let Some((failures, examined)) = failures.zip(run.examined.as_ref()) {
+            let cause = examined.cause.clone();
+            failures.examined.push(ExaminedFailure { example: example_of(run), cause });
+            failures.also_violated.extend(examined.also_violated.iter().cloned());
+        }
+    }
+
+    /// For each examined failure of a kind, whether the known failures lack its cause.
+    fn find_new_causes(&self, key: &FailureKindKey, failures: &FailuresOfKind) -> Vec<bool> {
+        let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
+        let is_known_kind = self.known_failure_kinds.contains(key);
+        let known = self.known_failures.causes_of(key);
+        let is_new = |failure: &ExaminedFailure| {
+            if self.known_failures.explains_other_kind(symptom, &failure.cause) {
+                return false;
+            }
+            let nearest = known.iter().map(|it| difference(&it.cause, &failure.cause)).min();
+            let Some(nearest) = nearest else { return !is_known_kind };
+            let known_count = known.iter().map(|it| it.count).sum();
+            match nearest {
+                None => false,
+                Some(Difference::Faults | Difference::File) if is_well_sampled(known) => true,
+                // One bug has many variants, so a new one counts only if it is too common to have been missed.
+                Some(_) => {
+                    let is_alike = |it: &&ExaminedFailure| {
+                        difference(&it.cause, &failure.cause).is_none()
+                            && known
+                                .iter()
+                                .all(|known| difference(&known.cause, &it.cause).is_some())
+                    };
+                    let now = Frequency {
+                        failed: failures.examined.iter().filter(is_alike).count() as u64,
+                        seeds: failures.examined.len() as u64,
+                    };
+                    now.is_much_higher_than(Frequency { failed: 0, seeds: known_count }, 1)
+                }
+            }
+        };
+        failures.examined.iter().map(is_new).collect()
+    }
+
+    /// Whether the known failures have every cause of a kind, if only as another kind.
+    pub(super) fn has_only_known_causes(&self, key: &FailureKindKey) -> bool {
+        match self.failures_by_kind.get(key).filter(|it| !it.examined.is_empty()) {
+            Some(failures) => !self.find_new_causes(key, failures).contains(&true),
+            None => self.known_failure_kinds.contains(key),
+        }
+    }
+
+    /// All failures by cause. New ones come first, and otherwise the one with the lowest seed.
+    #[doc(hidden)]
+    pub fn failures_by_cause(&self) -> Vec<FailuresOfCause<'_>> {
+        let mut parts: Vec<_> =
+            self.failures_by_kind.iter().flat_map(|(key, it)| self.split_kind(key, it)).collect();
+        parts.sort_by_key(|part| (std::cmp::Reverse(part.seeds.len()), part.seeds[0]));
+        let mut groups: Vec<FailuresOfCause<'_>> = Vec::new();
+        for part in parts {
+            let is_same = |it: &&mut FailuresOfCause<'_>| {
+                !it.kinds.contains(&part.kinds[0]) && it.is_like(&part)
+            };
+            match groups.iter_mut().find(is_same) {
+                Some(group) => {
+                    group.kinds.extend(part.kinds);
+                    group.seeds.extend(part.seeds);
+                    group.seeds.sort_unstable();
+                }
+                None => groups.push(part),
+            }
+        }
+        groups.sort_by_key(|group| (group.is_known, group.seeds[0]));
+        groups
+    }
+
+    fn split_kind<'a>(
+        &'a self,
+        key: &'a FailureKindKey,
+        failures: &'a FailuresOfKind,
+    ) -> Vec<FailuresOfCause<'a>> {
+        let is_known_kind = self.known_failure_kinds.contains(key);
+        let part = |example, cause, is_known: bool| FailuresOfCause {
+            kinds: vec![key],
+            cause,
+            seeds: Vec::new(),
+            example,
+            is_known,
+            is_excused: is_known && self.fail_on_new_only && self.exceeded_frequency(key).is_none(),
+            has_new_cause: is_known_kind && !is_known,
+            also_violated: &failures.also_violated,
+        };
+        let mut examined: Vec<_> =
+            failures.examined.iter().zip(self.find_new_causes(key, failures)).collect();
+        // The best understood failure stands for its group. A vague one would match every other.
+        examined.sort_by_key(|(it, _)| (it.cause.may_need.len(), self.aim_length(&it.example)));
+        let mut parts: Vec<FailuresOfCause<'_>> = Vec::new();
+        for (failure, is_new) in examined {
+            let fits = |it: &FailuresOfCause<'_>| {
+                let difference = it.cause.and_then(|cause| difference(cause, &failure.cause));
+                it.is_known != is_new && difference <= Some(Difference::Operation)
+            };
+            let index = parts.iter().position(fits).unwrap_or(parts.len());
+            if index == parts.len() {
+                parts.push(part(&failure.example, Some(&failure.cause), !is_new));
+            }
+            parts[index].seeds.push(failure.example.failed_seed.seed);
+        }
+        if parts.is_empty() {
+            parts.push(part(self.simplest_example(failures), None, is_known_kind));
+        }
+        let examined: BTreeSet<u64> = parts.iter().flat_map(|it| &it.seeds).copied().collect();
+        if let Some(largest) = parts.iter_mut().rev().max_by_key(|it| it.seeds.len()) {
+            largest.seeds.extend(failures.seeds.iter().filter(|it| !examined.contains(it)));
+        }
+        parts.iter_mut().for_each(|it| it.seeds.sort_unstable());
+        parts
+    }
+
+    /// The failure of this kind with the fewest aimed faults, which is the easiest to read and to shrink.
+    fn simplest_example<'a>(&'a self, failures: &'a FailuresOfKind) -> &'a FailureExample {
+        let others = self.failures_by_check.values().flat_map(|it| &it.examples).filter(|it| {
+            it.failed_seed.branch.is_none() && failures.seeds.contains(&it.failed_seed.seed)
+        });
+        let first = &failures.first_example;
+        std::iter::once(first).chain(others).min_by_key(|it| self.aim_length(it)).unwrap_or(first)
+    }
+
+    fn aim_length(&self, example: &FailureExample) -> usize {
+        self.search.aimed_run(example.failed_seed.seed).map_or(0, |it| it.aim.faults().count())
+    }
+}
+
+/// Whether the recorded causes are likely to be all that their bug has. The share of failures with an
+/// unseen cause is about that of the causes that were seen once (Good and Turing).
+fn is_well_sampled(known: &[KnownCause]) -> bool {
+    let is_lone = |one: &&KnownCause| {
+        let is_near =
+            |it: &&KnownCause| difference(&it.cause, &one.cause) <= Some(Difference::Operation);
+        known.iter().filter(is_near).map(|it| it.count).sum::<u64>() == 1
+    };
+    known.iter().filter(is_lone).count() == 0
+}
