@@ -21,7 +21,7 @@
 #ifndef LOG
 #define LOG "log"
 #endif
-enum { KEYS_MAX = 8192, RECORDS_PER_SNAPSHOT = 200, CLIENTS_MAX = 256 };
+enum { KEYS_MAX = 8192, RECORDS_PER_SNAPSHOT = 60, CLIENTS_MAX = 256 };
 
 typedef struct { char key[28], value[32]; unsigned sum; } Record;
 static Record table[KEYS_MAX];
@@ -100,7 +100,7 @@ static const char *set(Record record, const char *reply) {
     table[index] = record;
     is_hidden[index] = 0;
 #ifdef KEY_EVICTED
-    is_hidden[index] = record.sum % 1500 == 0;
+    is_hidden[index] = record.sum % 60 == 0;
 #endif
     return reply;
 }

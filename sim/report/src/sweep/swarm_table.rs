@@ -131,7 +131,8 @@ fn describe_result(result: &SweepResult) -> String {
     }
     let unreached = result.tally.sometimes_counts.iter().filter(|(_, it)| it.times_reached == 0);
     let names: Vec<&str> = unreached.map(|(name, _)| name.as_str()).collect();
-    if names.is_empty() {
+    // Failures end runs early, which is why those reach little.
+    if names.is_empty() || result.tally.failed_count > 0 {
         verdict
     } else {
         format!("{verdict} (never reached: {})", names.join(", "))

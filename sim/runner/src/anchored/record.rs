@@ -1,6 +1,7 @@
 //! Finds the anchors of a failing plan, and measures how often variations around them fail.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use host::internal::minimise::minimise;
@@ -20,15 +21,19 @@ use crate::replayer::{Replayer, WORK_PER_SECOND, work_of};
 use crate::root_cause::examine;
 use crate::sweep::default_seed_timeout;
 
-/// The work for dropping the faults that the failure does not need, and that for the trials.
+/// The work for dropping the faults that the failure does not need, and that for each stage of trials.
 const DROPPING_WORK_MAX: u64 = 3 * WORK_PER_SECOND;
-const TRIAL_WORK_MAX: u64 = 5 * WORK_PER_SECOND;
+const TRIAL_WORK_MAX: u64 = 4 * WORK_PER_SECOND;
 /// The cause of a run that costs more is not examined.
 const EXAMINED_WORK_MAX: u64 = 2 * WORK_PER_SECOND;
 const TRIALS_MAX: u64 = 48;
+/// The last faults alone, up to this many, are anchored if enough of so many variations fail with them.
+const SHORTENED_FAULTS_MAX: usize = 3;
+const SHORTENING_TRIALS: u64 = 12;
+const SHORTENING_HITS_MIN: u64 = 3;
 /// A site is no anchor if more than this share of all moments follow it as closely as the fault does.
 const COINCIDENCE_MAX: f64 = 0.3;
-/// Below this share, the failure may depend on the site.
+/// Below this share, the failure may depend on the site. Only the last such one is tested.
 const REQUIRED_COINCIDENCE_MAX: f64 = 0.05;
 /// Log lines and other hosts are less likely than a host's own operations to be what matters.
 const INDIRECT_PENALTY: f64 = 4.0;
@@ -93,32 +98,41 @@ fn find_anchors(
     if !is_expected(expect, &run, scenario) {
         return Ok(None);
     }
-    let mut anchors = Anchors {
-        by_fault: anchors_of(&run, plan, &needed.items),
-        cause: (work_of(run.outcome.polls, run.syscalls) <= EXAMINED_WORK_MAX)
-            .then(|| examine(replayer, scenario, &needed_options, &run))
-            .transpose()?,
-        ..Anchors::default()
-    };
+    let cause = (work_of(run.outcome.polls, run.syscalls) <= EXAMINED_WORK_MAX)
+        .then(|| examine(replayer, scenario, &needed_options, &run))
+        .transpose()?;
     let mut seen = SeenSites::default();
     seen.add(run.sites.as_deref().unwrap_or_default());
-    let trials = run_trials(
-        replayer,
-        Subject { scenario, options, plan, anchors: &anchors },
-        &mut seen,
-        jobs,
-    )?;
-    anchors.trial_count = trials.at_site.count + trials.by_time.count;
-    anchors.hit_count = trials.at_site.hit_count + trials.by_time.hit_count;
-    anchors.known_sites = seen.stem_ids().collect();
-    if !trials.confirm_site() {
-        anchors
-            .by_fault
-            .values_mut()
-            .flat_map(|it| &mut it.site)
-            .for_each(|it| it.is_required = false);
+    let work_max = replayer.work() + TRIAL_WORK_MAX;
+    let mut try_faults = |indices: &[usize], numbers: Range<u64>, work_max: u64| {
+        let anchors = Anchors { by_fault: anchors_of(&run, plan, indices), ..Anchors::default() };
+        let subject = Subject { scenario, options, plan, anchors: &anchors };
+        run_trials(replayer, subject, numbers, work_max, &mut seen, jobs)
+    };
+    // An exact replay needs many faults only because they shift its timing. At their sites, the last
+    // ones often suffice, and fewer faults give edits less to disturb.
+    let mut indices = &needed.items[..];
+    for count in (1..indices.len()).take(SHORTENED_FAULTS_MAX) {
+        let trials = try_faults(&indices[..count], 0..SHORTENING_TRIALS, work_max)?;
+        if trials.hit_count() >= SHORTENING_HITS_MIN {
+            indices = &indices[..count];
+            break;
+        }
     }
-    Ok(Some(anchors))
+    // Other variations, because the choice of the faults has favoured those.
+    let first = if indices.len() < needed.items.len() { SHORTENING_TRIALS } else { 0 };
+    let trials = try_faults(indices, first..first + TRIALS_MAX, replayer.work() + TRIAL_WORK_MAX)?;
+    let mut by_fault = anchors_of(&run, plan, indices);
+    if !trials.confirm_site() {
+        by_fault.values_mut().flat_map(|it| &mut it.site).for_each(|it| it.is_required = false);
+    }
+    Ok(Some(Anchors {
+        by_fault,
+        known_sites: seen.stem_ids().collect(),
+        trial_count: trials.at_site.count + trials.by_time.count,
+        hit_count: trials.hit_count(),
+        cause,
+    }))
 }
 
 #[derive(Default)]
@@ -136,6 +150,10 @@ struct Trials {
 }
 
 impl Trials {
+    fn hit_count(&self) -> u64 {
+        self.at_site.hit_count + self.by_time.hit_count
+    }
+
     /// Whether the failure depends on the site. If it is a coincidence, a later build that lacks it
     /// still has the situation.
     fn confirm_site(&self) -> bool {
@@ -149,13 +167,14 @@ impl Trials {
 fn run_trials(
     replayer: &Replayer<'_>,
     subject: Subject<'_>,
+    numbers: Range<u64>,
+    work_max: u64,
     seen: &mut SeenSites,
     jobs: usize,
 ) -> Result<Trials, RunError> {
     let mut trials = Trials::default();
     let Some(expect) = &subject.plan.expect else { return Ok(trials) };
-    let work_max = replayer.work() + TRIAL_WORK_MAX;
-    for first in (0..TRIALS_MAX).step_by(ROUND_SIZE as usize) {
+    for first in numbers.step_by(ROUND_SIZE as usize) {
         if replayer.work() >= work_max {
             break;
         }
@@ -179,7 +198,7 @@ fn anchors_of(
 ) -> BTreeMap<usize, Anchor> {
     let mut anchors = BTreeMap::new();
     let mut previous_at = run.load_began_ns;
-    let mut least_coincidence = (REQUIRED_COINCIDENCE_MAX, None);
+    let mut required = None;
     for (fault, leader) in run.outcome.fired.iter().zip(&run.leaders_at_faults) {
         let is_same = |index: &&usize| {
             let planned = &plan.exact[**index];
@@ -195,8 +214,8 @@ fn anchors_of(
         let candidates =
             sites.filter_map(|site| site_anchor(site, fault, previous_at, run.outcome.load_ns));
         let best = candidates.min_by(|one, other| one.0.total_cmp(&other.0));
-        if let Some((coincidence, _)) = best.as_ref().filter(|it| it.0 <= least_coincidence.0) {
-            least_coincidence = (*coincidence, Some(index));
+        if best.as_ref().is_some_and(|(coincidence, _)| *coincidence <= REQUIRED_COINCIDENCE_MAX) {
+            required = Some(index);
         }
         let anchor = Anchor {
             offset_ns: fault.at.saturating_sub(run.load_began_ns),
@@ -206,7 +225,7 @@ fn anchors_of(
         anchors.insert(index, anchor);
         previous_at = fault.at;
     }
-    let required = least_coincidence.1.and_then(|index| anchors.get_mut(&index)?.site.as_mut());
+    let required = required.and_then(|index| anchors.get_mut(&index)?.site.as_mut());
     required.into_iter().for_each(|site| site.is_required = true);
     anchors
 }

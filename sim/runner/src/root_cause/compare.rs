@@ -19,15 +19,18 @@ pub enum Difference {
 
 /// Returns `None` if nothing tells the causes apart.
 pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference> {
-    // Any fault that stops the program inside a window shows the bug of that window.
-    if one.site.is_some() && one.site == other.site {
+    if has_same_window(one, other) {
         return None;
     }
     if needs_more(one, other) || needs_more(other, one) {
         return Some(Difference::Faults);
     }
     let files = [one, other].map(|cause| {
-        [&cause.dropped, &cause.site].into_iter().flatten().map(file_of).collect::<Vec<_>>()
+        [&cause.dropped, &cause.site]
+            .into_iter()
+            .flatten()
+            .map(|it| file_of(it))
+            .collect::<Vec<_>>()
     });
     if files.iter().all(|it| !it.is_empty()) && !files[0].iter().any(|it| files[1].contains(it)) {
         return Some(Difference::File);
@@ -37,6 +40,12 @@ pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference
         || differ(&one.lost, &other.lost)
         || one.site != other.site && one.may_need.is_empty() && other.may_need.is_empty();
     differs.then_some(Difference::Operation)
+}
+
+/// Whether both follow the same rename, truncation or the like. Any fault that stops the program there
+/// shows the bug of that window. Writes are too common to name one.
+pub(super) fn has_same_window(one: &FailureCause, other: &FailureCause) -> bool {
+    one.site == other.site && one.site.as_ref().is_some_and(|site| !site.starts_with("write "))
 }
 
 /// How a bug shows.
@@ -84,6 +93,6 @@ fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
 }
 
 /// The file of an operation such as `write wal/#.log`, or of a site in recovery.
-fn file_of(operation: &String) -> &str {
+pub(super) fn file_of(operation: &str) -> &str {
     operation.split(' ').nth(1).unwrap_or_default()
 }

@@ -75,6 +75,9 @@ pub(crate) fn examine(
     if cause.needs.contains(&FaultFamily::Restart) {
         cause.site = examination.critical_site(&faults)?;
     }
+    if cause.needs.union(&cause.may_need).any(|family| *family == FaultFamily::DiskError) {
+        cause.may_need.insert(FaultFamily::Restart);
+    }
     cause.may_need.retain(|family| !cause.needs.contains(family));
     Ok(cause)
 }
@@ -246,6 +249,8 @@ impl Examination<'_> {
         let milder_kinds = match properties.onset {
             Onset::PowerLoss => &["pause", "crash"][..],
             Onset::Crash | Onset::Stop => &["pause"],
+            // A server may exit on an error, or be restarted after it.
+            Onset::FailedWrite | Onset::FailedFsync => &["crash"],
             _ => &[],
         };
         let mut without = faults.clone();

@@ -82,12 +82,14 @@ impl Examination<'_> {
             (fault.at.saturating_sub(SHIFTS_NS[0])..fault.at).contains(at)
                 && fault.hosts.contains(&format!("n{}", node + 1))
         };
-        // Of the steps of a window, the rarest names it: the truncation of a log, not its fsync.
-        let sites = run.sites.iter().flatten().filter(|site| {
-            matches!(site.kind, SiteKind::Write | SiteKind::Metadata | SiteKind::Fsync)
-                && site.timeline.iter().any(|visit| is_just_before(&visit))
-        });
-        let rarest = sites.min_by_key(|site| (site.kind != SiteKind::Metadata, site.visits));
-        Ok(rarest.map(|site| site_stem(&site.name)))
+        // An fsync is a part of the window that the change before it has opened.
+        let changes = run
+            .sites
+            .iter()
+            .flatten()
+            .filter(|it| matches!(it.kind, SiteKind::Write | SiteKind::Metadata));
+        let visits = changes
+            .filter_map(|site| Some((site.timeline.iter().rfind(is_just_before)?.0, &site.name)));
+        Ok(visits.max().map(|(_, name)| site_stem(name)))
     }
 }

@@ -63,7 +63,7 @@ impl Effort {
     fn of(tally: &SweepTally) -> Effort {
         if tally.tracks_causes {
             // The verdict depends on it, now or in a later sweep.
-            let work_max = (tally.work / 2).clamp(20 * WORK_PER_SECOND, 600 * WORK_PER_SECOND);
+            let work_max = (tally.work / 2).clamp(15 * WORK_PER_SECOND, 600 * WORK_PER_SECOND);
             Effort { work_max, per_kind_max: 100, per_kind_min: 2 }
         } else {
             // It only groups the report. A shard leaves that to `merge`.

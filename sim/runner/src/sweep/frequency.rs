@@ -30,7 +30,7 @@ impl Frequency {
 
     /// Fisher's exact test, one-sided: the probability that this sweep gets at least as many of both
     /// sweeps' failures, if they fall on seeds at random.
-    fn p_value(self, before: Frequency) -> f64 {
+    pub(crate) fn p_value(self, before: Frequency) -> f64 {
         let failures = self.failed as f64 + before.failed as f64;
         let seeds = self.seeds as f64 + before.seeds as f64;
         // The hypergeometric probability of `self.failed`, with sums as long as this sweep only.

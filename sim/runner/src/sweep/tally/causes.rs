@@ -10,8 +10,8 @@ use super::{FailureExample, FailuresOfKind, SweepTally};
 use crate::hash::short_hash;
 use crate::replayer::work_of;
 use crate::result::SeedResult;
-use crate::root_cause::{Difference, FailureCause, Symptom, difference};
-use crate::sweep::known::{FailureKindKey, Frequency, KnownCause};
+use crate::root_cause::{Difference, FailureCause, Symptom, difference, is_novel};
+use crate::sweep::known::FailureKindKey;
 
 /// The most failures of one kind from which a sample is drawn.
 const CANDIDATES_MAX: usize = 2_000;
@@ -130,31 +130,11 @@ impl SweepTally {
         let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
         let is_known_kind = self.known_failure_kinds.contains(key);
         let known = self.known_failures.causes_of(key);
+        let known: Vec<_> = known.iter().map(|it| (&it.cause, it.count)).collect();
+        let now: Vec<_> = failures.examined.iter().map(|it| &it.cause).collect();
         let is_new = |failure: &ExaminedFailure| {
-            if self.known_failures.explains_other_kind(symptom, &failure.cause) {
-                return false;
-            }
-            let nearest = known.iter().map(|it| difference(&it.cause, &failure.cause)).min();
-            let Some(nearest) = nearest else { return !is_known_kind };
-            let known_count = known.iter().map(|it| it.count).sum();
-            match nearest {
-                None => false,
-                Some(Difference::Faults | Difference::File) if is_well_sampled(known) => true,
-                // One bug has many variants, so a new one counts only if it is too common to have been missed.
-                Some(_) => {
-                    let is_alike = |it: &&ExaminedFailure| {
-                        difference(&it.cause, &failure.cause).is_none()
-                            && known
-                                .iter()
-                                .all(|known| difference(&known.cause, &it.cause).is_some())
-                    };
-                    let now = Frequency {
-                        failed: failures.examined.iter().filter(is_alike).count() as u64,
-                        seeds: failures.examined.len() as u64,
-                    };
-                    now.is_much_higher_than(Frequency { failed: 0, seeds: known_count }, 1)
-                }
-            }
+            (!is_known_kind || is_novel(&failure.cause, &now, &known))
+                && !self.known_failures.explains_other_kind(symptom, &failure.cause)
         };
         failures.examined.iter().map(is_new).collect()
     }
@@ -246,15 +226,4 @@ impl SweepTally {
     fn aim_length(&self, example: &FailureExample) -> usize {
         self.search.aimed_run(example.failed_seed.seed).map_or(0, |it| it.aim.faults().count())
     }
-}
-
-/// Whether the recorded causes are likely to be all that their bug has. The share of failures with an
-/// unseen cause is about that of the causes that were seen once (Good and Turing).
-fn is_well_sampled(known: &[KnownCause]) -> bool {
-    let is_lone = |one: &&KnownCause| {
-        let is_near =
-            |it: &&KnownCause| difference(&it.cause, &one.cause) <= Some(Difference::Operation);
-        known.iter().filter(is_near).map(|it| it.count).sum::<u64>() == 1
-    };
-    known.iter().filter(is_lone).count() == 0
 }

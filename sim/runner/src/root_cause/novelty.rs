@@ -1,0 +1,135 @@
+//! Decides whether some failures of a known kind have a new cause.
+//!
+//! One bug has variants, and the sample of the known failures may have missed a rare one. So each
+//! confirmed trait of a cause is compared by itself, with the samples in which it was determined too.
+//! A trait that none of those has is new if it is seen often enough for how certain it is.
+
+use seed::internal::{FailureCause, FaultFamily};
+
+use super::compare::{file_of, has_same_window};
+use crate::sweep::known::Frequency;
+
+/// One failure suffices against this many known ones that all agree.
+const UNANIMOUS_COUNT_MIN: u64 = 8;
+/// Two suffice against this many.
+const KNOWN_COUNT_MIN: u64 = 3;
+/// Otherwise the trait must be too common to have been missed, at this level.
+const SIGNIFICANCE: f64 = 0.05;
+
+/// Something that replays have determined about a cause.
+#[derive(Clone, Copy)]
+enum Trait {
+    Needs(FaultFamily),
+    NeedsAnyFault,
+    DroppedFile,
+    DroppedOperation,
+    Site,
+    LostOperation,
+}
+
+#[derive(PartialEq)]
+enum Value<'a> {
+    Flag(bool),
+    Name(&'a str),
+}
+
+impl Trait {
+    /// Delays and other faults are left out, because nearly every fault can stand in for them.
+    const ALL: [Trait; 9] = [
+        Trait::Needs(FaultFamily::PowerLoss),
+        Trait::Needs(FaultFamily::Restart),
+        Trait::Needs(FaultFamily::DiskError),
+        Trait::Needs(FaultFamily::Clock),
+        Trait::NeedsAnyFault,
+        Trait::DroppedFile,
+        Trait::DroppedOperation,
+        Trait::Site,
+        Trait::LostOperation,
+    ];
+
+    /// `None` if the replays left it open.
+    fn of(self, cause: &FailureCause) -> Option<Value<'_>> {
+        match self {
+            Trait::Needs(family) => (!cause.may_need.contains(&family))
+                .then(|| Value::Flag(cause.needs.contains(&family))),
+            Trait::NeedsAnyFault => (cause.may_need.is_empty() || !cause.needs.is_empty())
+                .then(|| Value::Flag(!cause.needs.is_empty())),
+            Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
+            Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
+            Trait::Site => (cause.needs.contains(&FaultFamily::Restart))
+                .then(|| Value::Name(cause.site.as_deref().unwrap_or_default())),
+            Trait::LostOperation => cause.lost.as_deref().map(Value::Name),
+        }
+    }
+
+    /// Whether one bug seldom has several values.
+    fn is_strong(self) -> bool {
+        matches!(self, Trait::Needs(_) | Trait::NeedsAnyFault | Trait::DroppedFile)
+    }
+}
+
+/// Whether `cause`, one of the examined causes `now`, is unlike the `known` ones, each with its count.
+pub(crate) fn is_novel(
+    cause: &FailureCause,
+    now: &[&FailureCause],
+    known: &[(&FailureCause, u64)],
+) -> bool {
+    let is_new_trait = |tested: Trait| {
+        let Some(value) = tested.of(cause) else { return false };
+        let earlier: Vec<_> =
+            known.iter().filter_map(|(it, count)| Some((tested.of(it)?, *count))).collect();
+        if earlier.is_empty() || earlier.iter().any(|(it, _)| *it == value) {
+            return false;
+        }
+        let before = Frequency { failed: 0, seeds: earlier.iter().map(|(_, count)| count).sum() };
+        let values = now.iter().filter_map(|it| tested.of(it));
+        let frequency = Frequency {
+            failed: values.clone().filter(|it| *it == value).count() as u64,
+            seeds: values.count() as u64,
+        };
+        // A bug that has shown several values may have more, as with a file for each key.
+        let is_unanimous = earlier.iter().all(|(it, _)| *it == earlier[0].0);
+        let count_min = if frequency.failed > 1 { KNOWN_COUNT_MIN } else { UNANIMOUS_COUNT_MIN };
+        tested.is_strong() && is_unanimous && before.seeds >= count_min
+            || frequency.p_value(before) <= SIGNIFICANCE
+    };
+    !known.iter().any(|(it, _)| has_same_window(it, cause))
+        && Trait::ALL.into_iter().any(is_new_trait)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cause(text: &str) -> FailureCause {
+        serde_json::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn a_confirmed_difference_is_new_only_against_enough_known_failures() {
+        let restart = cause(r#"{"needs": ["restart"]}"#);
+        let power = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "write log"}"#);
+        assert!(is_novel(&power, &[&restart, &power], &[(&restart, 8)]));
+        assert!(!is_novel(&power, &[&restart, &power], &[(&restart, 7)]));
+        assert!(is_novel(&power, &[&restart, &power, &power], &[(&restart, 3)]));
+        assert!(!is_novel(&power, &[&power, &power], &[(&restart, 30), (&power, 1)]));
+    }
+
+    #[test]
+    fn what_was_not_confirmed_neither_blames_nor_excuses() {
+        let restart = cause(r#"{"needs": ["restart"]}"#);
+        let vague = cause(r#"{"may_need": ["power_loss", "restart", "disk_error"]}"#);
+        let power = cause(r#"{"needs": ["power_loss", "restart"]}"#);
+        assert!(!is_novel(&vague, &[&vague; 9], &[(&restart, 30)]));
+        assert!(is_novel(&power, &[&power], &[(&restart, 30), (&vague, 5)]));
+    }
+
+    #[test]
+    fn a_bug_with_a_file_for_each_key_is_not_new_in_each() {
+        let of =
+            |file| cause(&format!(r#"{{"needs": ["power_loss"], "dropped": "write {file}"}}"#));
+        let [ann, bob, cy] = ["ann", "bob", "cy"].map(of);
+        assert!(!is_novel(&cy, &[&ann, &cy, &cy], &[(&ann, 5), (&bob, 5)]));
+        assert!(is_novel(&cy, &[&ann, &cy, &cy], &[(&ann, 10)]));
+    }
+}
