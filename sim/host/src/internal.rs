@@ -3,6 +3,7 @@
 
 pub mod causes;
 pub mod computation;
+mod failure_counts;
 pub mod invariants;
 pub mod minimise;
 pub mod nagle;
@@ -18,6 +19,7 @@ use crate::doc::{SettingsReader, TomlDoc};
 pub use crate::note::Refusal;
 use crate::settings::{SettingField, Settings};
 use crate::text::is_plain_word;
+pub use failure_counts::FailureCounts;
 
 /// What precedes a line of a program's output in the text of its `printed` event.
 pub const PRINTED_PREFIX: &str = "prints: ";

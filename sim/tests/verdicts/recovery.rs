@@ -615,3 +615,19 @@ fn a_service_that_stays_read_only_after_a_crash_fails() {
     dir.run_service("read_only_after_crash", "short", &tables, &options)
         .assert_exit_and_phrases(2, &["no service after all faults were healed"]);
 }
+
+#[test]
+fn an_unserved_client_reports_what_most_requests_got() {
+    let dir = project("most_requests");
+    let phrases = ["HTTP 500", "times), and finally n1:8080 does not reply"];
+    let options = format!("--set final_fault=none {WITHOUT_REPLAYS}");
+    dir.run_service("fails_then_hangs 4", "short", &format!("{CRASH}{RECOVERS}"), &options)
+        .assert_exit_and_phrases(2, &phrases);
+    let built_in = std::fs::read_to_string(dir.0.join("test.toml")).unwrap();
+    let built_in = built_in
+        .replace("'program'\nrun = './client short'", "'wire_put'\nprotocol = 'http'\nport = 8080");
+    // A built-in client tries for 30 s.
+    dir.write_file("test.toml", &built_in.replace("hangs 4", "hangs 28"))
+        .run_wavetank(&format!("run test.toml {options}"))
+        .assert_exit_and_phrases(2, &phrases);
+}

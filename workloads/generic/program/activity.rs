@@ -1,6 +1,7 @@
 //! A summary of the operations that a client has printed, from which `probe` decides whether the
 //! client was served.
 
+use host::internal::FailureCounts;
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use programs::Request;
@@ -21,8 +22,8 @@ pub(super) struct Activity {
     pub has_consumed: bool,
     /// Whether an `acquire` failed, as it does while a client that was killed holds the lock.
     pub was_refused_lock: bool,
-    /// The last operation that timed out, or that failed although it has no condition.
-    pub last_error: Option<String>,
+    /// The operations that timed out, or that failed although they have no condition.
+    pub errors: FailureCounts,
 }
 
 impl Activity {
@@ -53,7 +54,7 @@ impl Activity {
             }
             (JepsenEventType::Fail, "acquire") => self.was_refused_lock = true,
             (JepsenEventType::Fail, "cas" | "txn" | "dequeue" | "release") => {}
-            _ => self.last_error = Some(request.describe_result(outcome, output)),
+            _ => self.errors.add(request.describe_result(outcome, output)),
         }
     }
 

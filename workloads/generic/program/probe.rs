@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use host::internal::FailureCounts;
 use host::unit::show_duration;
 use host::{Mono, NoteKind};
 use seed::internal::{ProbeFailure, ProbeStage, ServerReaction, ServiceEvent};
@@ -85,6 +86,7 @@ impl Probe<'_> {
             (self.runs_per_write * RUNS_PER_EXPECTED_WRITE).min(IMMEDIATE_RUNS_MAX);
         let mut pause = Duration::ZERO;
         let mut has_attempted_write = false;
+        let mut errors = FailureCounts::default();
         loop {
             let time_left = deadline.since(clock.now());
             let is_last = time_left.is_zero();
@@ -100,7 +102,9 @@ impl Probe<'_> {
             }
             has_attempted_write |= activity.has_attempted_write;
             self.habits.add(&activity);
+            error.iter().for_each(|error| errors.add(error.clone()));
             if is_last || matches!(end, RunEnd::Exited(None)) {
+                let error = error.and(errors.summary());
                 self.give_up(wait, error, has_attempted_write, &transcript);
                 return false;
             }
@@ -288,10 +292,10 @@ fn describe_error(end: &RunEnd, transcript: &SharedTranscript) -> Option<String>
     let activity = &transcript.activity;
     let symptom = match end {
         RunEnd::Exited(None) => Some("its command cannot run".to_string()),
-        RunEnd::Exited(Some(0)) => activity.last_error.clone(),
+        RunEnd::Exited(Some(0)) => activity.errors.summary(),
         RunEnd::Exited(Some(code)) => Some(format!("its command exits with {code}")),
-        _ if activity.has_succeeded && !activity.has_attempted_write => activity.last_error.clone(),
-        _ => activity.last_error.clone().or(Some("its command does not finish".to_string())),
+        _ if activity.has_succeeded && !activity.has_attempted_write => activity.errors.summary(),
+        _ => activity.errors.summary().or(Some("its command does not finish".to_string())),
     };
     // A request may be in flight when a command that works is stopped.
     let is_stopped_at_work = symptom.is_none() && matches!(end, RunEnd::TimedOut);

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::Mono;
+use host::internal::FailureCounts;
 use host::unit::show_duration;
 use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
@@ -33,6 +34,7 @@ struct Replica {
     unread_keys: VecDeque<String>,
     /// Why the last read did not succeed.
     failure: Option<SendOutcome>,
+    failures: FailureCounts,
 }
 
 struct Inspection<'a> {
@@ -58,6 +60,7 @@ impl Replica {
             };
             let SendOutcome::Response(ServiceResponse::Value(found)) = outcome else {
                 self.unread_keys.push_back(key);
+                self.failures.add(self.connection.describe(&outcome));
                 self.failure = Some(outcome);
                 break;
             };
@@ -93,6 +96,7 @@ impl WirePutLoad {
                 values: BTreeMap::new(),
                 unread_keys: keys.iter().cloned().collect(),
                 failure: None,
+                failures: FailureCounts::default(),
             }
         };
         let replicas = (0..host_count).map(replica).collect();
@@ -181,7 +185,7 @@ impl Inspection<'_> {
         let why = format!(
             "could not read within {}, before any new write: {}",
             show_duration(self.timeout()),
-            home.connection.describe(failure)
+            home.failures.summary_ending_with(home.connection.describe(failure))
         );
         self.client.host.emit(ServiceEvent::Unserved { why, may_be_idle: false, failure: None });
         true

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use host::internal::FailureCounts;
 use host::unit::show_duration;
 use seed::internal::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
@@ -87,6 +88,7 @@ impl<'a> Probe<'a> {
         let connect = |host| WireClient::new(client, recorder.clone(), params, host);
         let mut connection = connect(self.host(0));
         let mut pause = RETRY_PAUSE;
+        let mut errors = FailureCounts::default();
         for attempt in 0.. {
             let moves = attempt > 0 && self.host(attempt) != self.host(attempt - 1);
             if moves && self.acknowledged_value.is_none() {
@@ -97,12 +99,14 @@ impl<'a> Probe<'a> {
             let Err(error) = self.attempt(&mut connection, &recorder, attempt).await else {
                 return self.client.host.emit(ServiceEvent::Served);
             };
+            errors.add(error.clone());
             let last_timeout = self.params.within.max(self.client.settle_timeout());
             if clock.now() >= deadline && connection.timeout < last_timeout {
                 // A slow write is service too.
                 connection.timeout = last_timeout;
             } else if clock.now() >= deadline {
                 self.client.record_blocked_threads();
+                let error = errors.summary_ending_with(error);
                 let why = format!("was not served within {}: {error}", show_duration(wait));
                 return self.client.host.emit(ServiceEvent::Unserved {
                     why,

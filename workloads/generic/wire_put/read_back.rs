@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use host::internal::FailureCounts;
 use seed::internal::ServiceEvent;
 use seed::workload::Client;
 
@@ -82,12 +83,14 @@ impl WirePutLoad {
         let keys = self.written_keys(client);
         let mut readable_key = None;
         for (key, index) in keys.iter().zip(0..) {
+            let mut errors = FailureCounts::default();
             // A service that is still starting rejects requests, or is not listening yet.
             let outcome = loop {
                 let outcome = connection.get(index, key).await;
                 if outcome.is_success() || self.should_give_up(client) {
                     break outcome;
                 }
+                errors.add(connection.describe(&outcome));
                 if outcome.may_be_from_replica() && hosts.len() > 1 {
                     redirects += 1;
                     connection = connect(redirects);
@@ -102,7 +105,8 @@ impl WirePutLoad {
             self.has_unreadable_key.store(true, Ordering::Relaxed);
             client.record_blocked_threads();
             if !outcome.has_response() {
-                client.host.emit(ServiceEvent::Unanswered { why: connection.describe(&outcome) });
+                let why = errors.summary_ending_with(connection.describe(&outcome));
+                client.host.emit(ServiceEvent::Unanswered { why });
                 return client.record_failed_read_back(key);
             }
             // The other keys show whether the service is down, or has lost this one.

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use events::{ReplyEvent, ReplyMonitor, ServerProblem};
+use host::internal::FailureCounts;
 use host::{Host, Mutex};
 
 use super::hosts::format_endpoint;
@@ -29,8 +30,26 @@ enum Response {
     Reply,
 }
 
+impl Response {
+    /// Describes a request that `server` did not serve.
+    fn describe_unanswered(&self, server: SocketAddr) -> Option<String> {
+        let problem = match self {
+            Response::NoConnection => "accepts no connection".to_string(),
+            Response::NoReply => "does not reply".to_string(),
+            Response::Unavailable(status) => return Some(describe_status(server, status)),
+            Response::Reply | Response::Error => return None,
+        };
+        Some(format!("{} {problem}", format_endpoint(server)))
+    }
+}
+
+fn describe_status(server: SocketAddr, status: &str) -> String {
+    format!("{} replies `{status}`", format_endpoint(server))
+}
+
 struct Connection {
     server: SocketAddr,
+    is_established: bool,
     /// When the client sent the last data, or the SYN, if the server has not responded since.
     waiting_since_ns: Option<u64>,
     has_had_reply: bool,
@@ -49,6 +68,7 @@ struct Contacts {
     request_times_ns: Option<(u64, u64)>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
+    failures: FailureCounts,
     /// How the last exchange since `take_problem` went wrong, if it did.
     problem: Option<(SocketAddr, ServerProblem)>,
 }
@@ -80,28 +100,19 @@ impl ServerContacts {
         contacts.last_responses.is_empty() && !contacts.has_queried_dns
     }
 
-    /// Describes a server that did not serve the command's last request to it, if there is one.
+    /// Describes what most failed requests got, if a server did not serve the last request to it.
     pub fn unanswered(&self) -> Option<String> {
         let contacts = self.0.lock();
-        contacts.last_responses.iter().find_map(|(server, response)| {
-            let earlier = contacts.last_error.as_ref().filter(|(sender, _)| sender == server);
-            let earlier = earlier.map_or(String::new(), |(_, status)| {
-                format!(" in time; earlier it replied `{status}`")
-            });
-            let server = format_endpoint(*server);
-            match response {
-                Response::NoConnection => Some(format!("{server} accepts no connection")),
-                Response::NoReply => Some(format!("{server} does not reply{earlier}")),
-                Response::Unavailable(status) => Some(format!("{server} replies `{status}`")),
-                Response::Reply | Response::Error => None,
-            }
-        })
+        let mut responses = contacts.last_responses.iter();
+        let last = responses.find_map(|(server, it)| it.describe_unanswered(*server))?;
+        Some(contacts.failures.summary_ending_with(last))
     }
 
-    /// Describes the last reply in which a server reported its own failure, if there was one.
+    /// Describes what most failed requests got, if a server has reported its own failure.
     pub fn server_error(&self) -> Option<String> {
-        let (server, status) = self.0.lock().last_error.clone()?;
-        Some(format!("{} replies `{status}`", format_endpoint(server)))
+        let contacts = self.0.lock();
+        let (server, status) = contacts.last_error.as_ref()?;
+        Some(contacts.failures.summary_ending_with(describe_status(*server, status)))
     }
 
     /// Whether a server refused the command's last request to it, as opposed to keeping it waiting.
@@ -161,6 +172,7 @@ impl ServerContacts {
         contacts.on_request(waiting_since_ns);
         let connection = Connection {
             server,
+            is_established: false,
             waiting_since_ns,
             has_had_reply: false,
             monitor: ReplyMonitor::default(),
@@ -213,6 +225,9 @@ impl Contact {
     pub fn on_established(&self) {
         let mut contacts = self.contacts.0.lock();
         self.end_wait(&mut contacts);
+        if let Some(connection) = contacts.connections.get_mut(&self.id) {
+            connection.is_established = true;
+        }
         // The kernel accepts connections even for a process that hangs.
         contacts.last_responses.insert(self.server, Response::NoReply);
     }
@@ -252,8 +267,12 @@ impl Contact {
         // Only the start of a reply has its status.
         if was_waiting || is_first {
             let response = match (unavailable_status(data), error_status(data)) {
-                (Some(status), _) => Response::Unavailable(status),
+                (Some(status), _) => {
+                    contacts.failures.add(describe_status(self.server, &status));
+                    Response::Unavailable(status)
+                }
                 (None, Some(status)) => {
+                    contacts.failures.add(describe_status(self.server, &status));
                     contacts.last_error = Some((self.server, status));
                     Response::Error
                 }
@@ -269,9 +288,17 @@ impl Drop for Contact {
         self.monitor(|monitor, now_ns| monitor.silence(now_ns));
         let mut contacts = self.contacts.0.lock();
         let has_given_up = self.end_wait(&mut contacts).is_some_and(|ns| ns >= REPLY_WAIT_MIN_NS);
-        let connection = contacts.connections.remove(&self.id);
-        if has_given_up && connection.is_some_and(|connection| connection.has_had_reply) {
+        let Some(connection) = contacts.connections.remove(&self.id) else { return };
+        if has_given_up && connection.has_had_reply {
             contacts.last_responses.insert(self.server, Response::NoReply);
+        }
+        if has_given_up || !connection.has_had_reply {
+            let response =
+                if connection.is_established { Response::NoReply } else { Response::NoConnection };
+            response
+                .describe_unanswered(self.server)
+                .into_iter()
+                .for_each(|it| contacts.failures.add(it));
         }
     }
 }

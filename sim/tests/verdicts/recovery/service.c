@@ -83,6 +83,7 @@ static void *echo(void *argument) {
 // Returns the status of a write.
 static int put(const char *name, const char *value, long length) {
     if (is("read_only_after_crash") && has_crashed) return 500;
+    if (is("fails_then_hangs") && has_crashed) return now_ms(CLOCK_MONOTONIC) < started_ms + seconds * 1000 ? 500 : pause();
     if (strncmp(name, "kcreate_", 8) == 0 && exists(name)) return atoi(name + 8);
     if (is("read_only_after_busy_crash") && had_data_at_crash && strcmp(name, "ka") == 0) return 403;
     if (is("refuses_after_crash") && has_crashed && strcmp(name, "ka") == 0) return 403;

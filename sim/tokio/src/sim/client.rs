@@ -7,6 +7,7 @@ use std::time::Duration;
 use events::{HistoryEvent, Request};
 use filesystem::CrashModel;
 use host::Mutex;
+use host::internal::FailureCounts;
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use seed::event::OpOutcome;
@@ -119,8 +120,8 @@ pub(super) struct Activity {
     pub has_attempted_write: bool,
     pub has_acknowledged_write: bool,
     pub has_succeeded: bool,
-    /// The last operation that got no answer, or that failed although it has no condition.
-    pub last_failure: Option<String>,
+    /// The operations that got no answer, or that failed although they have no condition.
+    pub failures: FailureCounts,
     /// The operations in progress, with their start times.
     open: BTreeMap<u64, (u64, Arc<Request>)>,
     is_announced: bool,
@@ -258,7 +259,7 @@ impl ClientProcess {
                 self.write_acknowledged.notify_one();
             }
             OpOutcome::Fail if request.f == "cas" => {}
-            _ => activity.last_failure = Some(request.describe_result(kind, &output)),
+            _ => activity.failures.add(request.describe_result(kind, &output)),
         }
         self.explain(outcome == OpOutcome::Ok);
         self.engine.host.emit(HistoryEvent::Completed { id, request, kind, output });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use events::ProgramEvent;
+use host::internal::FailureCounts;
 use host::unit::show_duration;
 use host::{Mutex, NoteKind};
 use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
@@ -197,7 +198,7 @@ fn describe_timeout(process: &ClientProcess, limit: Duration) -> Error {
 /// The error that the client has returned, or else one that it has ignored.
 fn error_of(process: &ClientProcess, result: &Result) -> Option<String> {
     let returned = result.as_ref().err().map(|error| error.0.clone());
-    returned.or_else(|| process.activity.lock().last_failure.clone())
+    returned.or_else(|| process.activity.lock().failures.summary())
 }
 
 impl WorkloadRun for Load {
@@ -217,11 +218,16 @@ impl WorkloadRun for Load {
                 let has_answers = activity.has_succeeded || activity.operation_count == 0;
                 activity.has_acknowledged_write || (!writes && has_answers && result.is_ok())
             };
-            let (process, result) = self.retry(&engine, Phase::Probe(stage), is_served).await;
+            let errors = Mutex::new(FailureCounts::default());
+            let count_and_judge = |process: &ClientProcess, result: &Result| {
+                error_of(process, result).into_iter().for_each(|it| errors.lock().add(it));
+                is_served(process, result)
+            };
+            let (process, result) = self.retry(&engine, Phase::Probe(stage), count_and_judge).await;
             if is_served(&process, &result) {
                 return engine.host.emit(ServiceEvent::Served);
             }
-            let error = error_of(&process, &result);
+            let error = error_of(&process, &result).map(|it| errors.lock().summary_ending_with(it));
             if error.is_none() && !process.activity.lock().has_attempted_write {
                 let text = "whether writes work again: a client has stopped attempting them";
                 return engine.host.note(NoteKind::Unchecked, text);
