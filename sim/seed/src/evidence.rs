@@ -33,6 +33,9 @@ pub struct CheckEvidence {
     /// How a process died, if that decides the verdict.
     #[doc(hidden)]
     pub death: Option<crate::death::Death>,
+    /// What went wrong before the violation that decides the verdict.
+    #[doc(hidden)]
+    pub first_failure: Option<FirstFailure>,
     /// Whether the run went through all of its phases.
     pub is_complete: bool,
     /// A mistake in the test, as opposed to a bug in the system under test.
@@ -43,6 +46,19 @@ pub struct CheckEvidence {
     pub history_edn: Option<String>,
     /// The notes of the hosts and then of the checks, in the order in which they were made.
     pub notes: Vec<RunNote>,
+}
+
+/// A crash loop, a death or an outage that precedes the violation that decides the verdict.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FirstFailure {
+    /// When it began, or else when the run noticed it.
+    pub at_ns: Time,
+    /// The host that failed, unless only clients have noticed.
+    pub host: Option<String>,
+    /// A sentence. Any further lines are a program's output.
+    pub text: String,
 }
 
 /// An explanation that a host added to the report. See [`host::Host::note`].
@@ -90,6 +106,16 @@ impl CheckEvidence {
     ) -> CheckEvidence {
         self.test_mistake = Some(TestMistake { kind, text: text.into() });
         self
+    }
+
+    /// When the failure happened. Checks may report it much later: a history is judged at the end.
+    #[doc(hidden)]
+    pub fn failed_at(&self, reported_at: Time) -> Time {
+        let operations = self.violation_operations.iter();
+        let last_operation = operations.map(|it| it.completed_ns.unwrap_or(it.invoked_ns)).max();
+        let kind = self.violation_kind.as_ref();
+        let of_kind = kind.and_then(|kind| kind.occurred_at_ns.or(kind.timed_out_at_ns));
+        of_kind.or(last_operation).unwrap_or(reported_at).min(reported_at)
     }
 
     /// Adds another check's evidence. A count that both report appears once.

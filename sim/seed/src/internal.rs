@@ -25,12 +25,13 @@ pub use crate::panics::{
 pub use crate::plan::losses::FinalLoss;
 pub use crate::plan::released::printed_pattern_in;
 pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
+pub use crate::run::drawn::{cuts_off_minority, drawn_settings};
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until};
 pub use crate::scenario::details::{
     aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
     costs_of_seed, costs_path, explicit_settings, groups_by_host, node_settings, with_costs,
-    with_sites, workload_settings,
+    with_sites, without_closing_faults, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;

@@ -220,6 +220,9 @@ pub struct OutcomeWithEvidence {
     /// The time of the first power loss that dropped anything.
     #[doc(hidden)]
     pub first_lossy_power_loss_at: Option<Time>,
+    /// When the first fault began, including the final fault and those of a script.
+    #[doc(hidden)]
+    pub first_fault_at: Option<Time>,
     /// Whether a setup step or a client gave up, whatever the other clients did.
     pub(crate) has_failed_setup: bool,
     /// How often a new client was served.

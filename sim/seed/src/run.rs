@@ -2,8 +2,10 @@
 
 mod bounds;
 mod build;
+pub(crate) mod drawn;
 mod exit_guard;
 mod fault_effects;
+mod first_failure;
 mod isolated;
 mod metrics;
 mod options;

@@ -133,9 +133,7 @@ pub(super) fn build_run_setup(
         registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let config = scenario.config_of_seed(&RandomStreams::new(options.seed));
     let watches_jobs = health_check_of(scenario, registry)?.is_some();
-    // The number decides, not a draw, so that every storm has exactly one such seed.
-    let soaks = watches_jobs && options.seed % SEEDS_PER_SOAK == SOAK_SEED;
-    let soak_ns = if soaks { nanos(details.keys.check.soak) } else { 0 };
+    let soak_ns = if watches_jobs { soak_ns(details, options.seed) } else { 0 };
     let recovery_ns_min = if soak_ns > 0 { RECOVERY_BEFORE_SOAK_NS } else { 0 };
     Ok(EngineConfig {
         readiness_conditions: details.names.readiness_conditions(
@@ -163,7 +161,7 @@ pub(super) fn build_run_setup(
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
         requires_fresh_reads: scenario.checks.iter().any(|check| check.word == "linearizable")
             || details.keys.check.consistency.0 == "linearizable",
-        cut_off_nodes: sample_cut_off_nodes(scenario, details, options),
+        cut_off_nodes: sample_cut_off_nodes(scenario, details, options.seed),
         is_control_run: false,
         skips_load: false,
         first_start: None,
@@ -205,9 +203,19 @@ fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> Fina
     if has_fault { scenario.settings_for_checks().final_fault } else { FinalFault::None }
 }
 
+/// For how long this seed soaks, if the scenario watches the service's health.
+pub(super) fn soak_ns(details: &Details, seed: u64) -> Time {
+    // The number decides, not a draw, so that every storm has exactly one such seed.
+    if seed % SEEDS_PER_SOAK == SOAK_SEED { nanos(details.keys.check.soak) } else { 0 }
+}
+
 /// The largest minority, in the seeds in which `check.majority_serves` cuts one off.
-fn sample_cut_off_nodes(scenario: &Scenario, details: &Details, options: &Options) -> Vec<usize> {
-    let mut rng = RandomStreams::new(options.seed).stream("cut off", 0, 0);
+pub(super) fn sample_cut_off_nodes(
+    scenario: &Scenario,
+    details: &Details,
+    seed: u64,
+) -> Vec<usize> {
+    let mut rng = RandomStreams::new(seed).stream("cut off", 0, 0);
     if !details.keys.check.majority_serves || !rng.chance(CUT_OFF_PPM) {
         return Vec::new();
     }

@@ -118,6 +118,7 @@ fn reach_verdict(
     evidence.violation_operations.clear();
     evidence.violation_kind = None;
     evidence.death = None;
+    evidence.first_failure = None;
     evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
     evidence.test_mistake = Some(mistake);
     Ok(run)

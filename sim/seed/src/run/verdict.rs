@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use super::bounds::{Measured, check_bounds};
-use super::fault_effects;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
+use super::{fault_effects, first_failure};
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
@@ -77,6 +77,9 @@ pub(super) fn build_outcome(
     let violations = history.take_violations();
     evidence.violation_kind = violations.first().and_then(|violation| history.kind_of(violation));
     evidence.death = report.death.clone().filter(|_| class == Some(FailureClass::Panic));
+    if class.is_some() {
+        evidence.first_failure = first_failure::find(&world, &history, &violations, &evidence);
+    }
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
     } else if evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")
@@ -155,6 +158,7 @@ pub(super) fn build_outcome(
         sites: world.env.sites.take_reached(),
         syscalls: world.env.stats.totals().syscalls,
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
+        first_fault_at: world.env.faults.periods.first_began_at(),
         has_failed_setup: history.readiness.has_failed,
         served_count: history.served_count,
         service_times: report.service_times,

@@ -133,6 +133,14 @@ pub fn as_timing_probe(scenario: &Scenario) -> Scenario {
     scenario.clone().with_details(details)
 }
 
+/// A copy of `scenario` without the faults that no plan has: the final fault, and a minority that is cut off.
+pub fn without_closing_faults(scenario: &Scenario) -> Scenario {
+    let mut details = Details::clone(&scenario.details());
+    details.keys.check.final_fault_chance = host::unit::Ratio(0);
+    details.keys.check.majority_serves = false;
+    scenario.clone().with_details(details)
+}
+
 /// Whether the scenario has `computation = "charged"`.
 pub fn charges_computation(scenario: &Scenario) -> bool {
     scenario.details().keys.charges_computation()

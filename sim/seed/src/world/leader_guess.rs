@@ -42,7 +42,7 @@ host::events! {
     /// What the logs or the traffic suggest.
     pub enum GuessEvent: "guess" {
         /// The node seems to have become the leader.
-        LeaderGuessed = "leader_guessed" => Detail, "seems to be the leader";
+        LeaderGuessed = "leader_guessed" => Story, "seems to be the leader";
     }
 }
 

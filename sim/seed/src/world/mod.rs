@@ -27,6 +27,7 @@ mod cpus;
 mod dedup;
 mod env;
 mod error_grace;
+mod failure_streak;
 mod faults;
 mod hosts;
 mod leader_guess;

@@ -4,6 +4,7 @@ use host::NoteKind;
 use host::internal::services::{RestartPolicy, ServiceSpec, StartCondition};
 
 use super::env::Env;
+use super::failure_streak::FailureStreak;
 use super::status::NodeFailure;
 use crate::Time;
 use crate::death::{Death, DeathCause};
@@ -42,6 +43,7 @@ struct Service {
     failure_count: u32,
     /// How the program last exited by itself, unless that was a success.
     last_failure: Option<FailedStart>,
+    streak: Option<FailureStreak>,
     /// Whether it has exited with 0, and was restarted, since faults last ended.
     is_periodic: bool,
 }
@@ -92,6 +94,7 @@ impl Supervisor {
     pub(super) fn on_start(&mut self, host: usize, now: Time) {
         if let Some(service) = self.services.get_mut(host) {
             service.started_at = now;
+            service.streak = service.streak.take().and_then(|it| it.after_start(now));
         }
     }
 
@@ -114,6 +117,7 @@ impl Supervisor {
         let uptime_ns = env.now() - service.started_at;
         let name = env.hosts[host].name().to_string();
         service.last_failure = None;
+        let streak = service.streak.take();
         let text = match (failure, policy) {
             (None, RestartPolicy::Unset) if !service.is_awaited_job => return ExitAction::StayDown,
             (None, _)
@@ -155,6 +159,7 @@ impl Supervisor {
             (Some(failure), _) => failure.text,
         };
         service.failure_count += 1;
+        service.streak = Some(FailureStreak::after_failure(streak, env.now(), uptime_ns, &text));
         service.last_failure = Some(FailedStart { text, ended_at: env.now(), uptime_ns });
         service.restart(uptime_ns)
     }
@@ -192,6 +197,13 @@ impl Supervisor {
     /// Whether the host has failed since faults last ended.
     pub fn has_failed(&self, host: usize) -> bool {
         self.services.get(host).is_some_and(|service| service.failure_count > 0)
+    }
+
+    /// The hosts whose programs keep failing at `now`, whatever the reason.
+    pub fn crash_loops(&self, now: Time) -> impl Iterator<Item = (usize, &FailureStreak)> {
+        let streaks = self.services.iter().enumerate();
+        let streaks = streaks.filter_map(|(host, service)| Some((host, service.streak.as_ref()?)));
+        streaks.filter(move |(_, it)| it.count >= CRASH_LOOP_FAILURES_MIN && it.is_ongoing(now))
     }
 
     /// The last failure and the number of failures, if the host has failed repeatedly since faults ended.

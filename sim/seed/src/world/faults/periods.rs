@@ -25,6 +25,10 @@ impl FaultPeriods {
         }
     }
 
+    pub fn first_began_at(&self) -> Option<Time> {
+        self.periods.first().map(|period| period.start)
+    }
+
     /// In order, with overlapping faults joined. The last ends at `Time::MAX` while a fault is active.
     pub fn as_slice(&self) -> &[Range<Time>] {
         &self.periods
