@@ -10,6 +10,7 @@ mod html;
 mod json;
 mod junit;
 mod markdown;
+mod reason;
 mod saved_plans;
 mod search;
 mod suite;

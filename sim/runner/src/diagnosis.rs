@@ -113,3 +113,12 @@ pub fn replay_with_longer_settle(
         timed_out_again: has_timed_out(&replay),
     }))
 }
+
+/// The result of a replay with one setting changed.
+#[derive(Clone, Debug)]
+pub enum Diagnosis {
+    /// The replay had no final fault.
+    FinalFault(FinalFaultDiagnosis),
+    /// The replay had a longer `settle`.
+    Timeout(TimeoutDiagnosis),
+}

@@ -2,22 +2,25 @@
 //! messages led to the violation. The replays change neither the verdict nor the digest.
 
 mod causal_chain;
+mod fault_free;
 mod needed_faults;
 
 use std::sync::{Arc, Mutex};
 
-use seed::Time;
 use seed::history::Trace;
+use seed::internal::{Cancellation, FinalLoss, try_run_until};
 use seed::observe::RunObservers;
 use seed::outcome::{OutcomeWithEvidence, RunTraceLine};
-use seed::run::{Options, run_with_evidence};
+use seed::plan::{FiredFault, Plan};
+use seed::run::Options;
 use seed::scenario::Scenario;
 
 pub use causal_chain::{CausalChain, DisturbedMessage, MessageFate};
-pub use needed_faults::{NeededFaults, SEARCH_TIME_MAX, find_needed_faults};
+pub(crate) use fault_free::{is_same_failure, replay_without_faults};
+pub use needed_faults::{NeededFaults, find_needed_faults};
 
 use crate::external_programs::has_external_programs;
-use crate::parallel::lock_ignoring_poison;
+use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
 use crate::session::Session;
 
 /// A run with more events than this is not traced again.
@@ -33,32 +36,34 @@ pub struct DetailedTrace {
     pub chain: CausalChain,
 }
 
-/// When the failure of `run` happened. Checks may report it much later: a history is judged at the end.
-pub fn failed_at(evidence: &seed::evidence::CheckEvidence, reported_at: Time) -> Time {
-    let operations = &evidence.violation_operations;
-    let last_operation = operations.iter().map(|it| it.completed_ns.unwrap_or(it.invoked_ns)).max();
-    let kind = evidence.violation_kind.as_ref();
-    let of_kind = kind.and_then(|kind| kind.occurred_at_ns.or(kind.timed_out_at_ns));
-    of_kind.or(last_operation).unwrap_or(reported_at).min(reported_at)
-}
-
 /// Replays a failing run with a full trace. Returns `None` for programs, which are slow and have no
-/// minor events worth showing, and if the replay is another run.
-pub fn trace_in_detail(
+/// minor events worth showing, and if the replay is another run or `stop` ends it.
+pub(crate) fn trace_in_detail(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
     run: &OutcomeWithEvidence,
+    stop: ShouldStopFn<'_>,
 ) -> Option<DetailedTrace> {
     if has_external_programs(scenario) || run.outcome.events > TRACED_EVENTS_MAX {
         return None;
     }
     let violation = run.outcome.class.and(run.outcome.violations.first())?;
-    let until_ns = failed_at(&run.evidence, violation.at_ns);
+    let until_ns = run.evidence.failed_at(violation.at_ns);
     let recorder = Arc::new(Mutex::new(causal_chain::CauseRecorder::until(until_ns)));
     let observers = RunObservers { observer: Some(recorder.clone()), reached_ns: None };
     let options = Options { trace: Trace::Full, window: 0..0, ..options.clone() };
-    let replay = run_with_evidence(scenario, session.registry, &options, observers).ok()?.outcome;
+    let until = Cancellation::when(stop);
+    let replay = try_run_until(scenario, session.registry, &options, observers, None, until);
+    let replay = replay.ok()?.outcome;
     let chain = lock_ignoring_poison(&recorder).chain();
     (replay.digest == run.outcome.digest).then_some(DetailedTrace { lines: replay.trace, chain })
+}
+
+/// The options for an untraced replay that has only the `faults` of the run with `options`.
+pub(crate) fn with_only_faults(options: &Options, faults: Vec<FiredFault>) -> Options {
+    let mut plan =
+        Plan { drawn: Vec::new(), exact: faults, ..options.plan.clone().unwrap_or_default() };
+    options.plan.as_ref().and_then(FinalLoss::of_plan).unwrap_or_default().record_in(&mut plan);
+    Options { plan: Some(plan), trace: Trace::Off, window: 0..0, ..options.clone() }
 }

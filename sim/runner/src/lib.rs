@@ -69,6 +69,8 @@ pub mod diagnosis;
 #[doc(hidden)]
 pub mod diff;
 #[doc(hidden)]
+pub mod explanation;
+#[doc(hidden)]
 pub mod files;
 #[doc(hidden)]
 pub mod hash;

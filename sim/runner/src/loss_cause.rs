@@ -1,7 +1,8 @@
 //! Explains a failed run by what one of its power losses dropped.
 //!
 //! The seed is replayed with power losses that drop nothing, from the last one backwards, until the
-//! failure disappears. The loss at that point is then reduced by further replays.
+//! failure disappears. The loss at that point is then reduced by further replays. A loss
+//! that replays do not confirm as the cause gets no note, because its advice would mislead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,17 +14,16 @@ use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
 use seed::internal::{Cancellation, Onset, RunError, format_seconds, try_run_until};
-use seed::observe::RunObservers;
-use seed::outcome::{Outcome, OutcomeWithEvidence};
+use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence};
+use seed::plan::FiredFault;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
-use crate::internal::run_seed_attached;
+use crate::investigation::with_only_faults;
 use crate::session::Session;
 
-/// The wall-clock time after which the replays are cancelled. The explanation may then name more
-/// operations than it needs.
+/// The wall-clock time after which [`add_power_loss_note`] cancels its replays.
 pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The number of other continuations that test whether a Rust node's loss is the cause. Without the
@@ -82,6 +82,19 @@ pub fn add_power_loss_note(
     options: &Options,
     run: &mut OutcomeWithEvidence,
 ) -> Result<(), Error> {
+    let deadline = Instant::now() + REDUCTION_TIME_MAX;
+    add_power_loss_note_until(session, scenario, options, run, &|| Instant::now() >= deadline)
+}
+
+/// Like [`add_power_loss_note`]. If `stop` ends the replays, the note may name more operations than
+/// it needs, or be missing.
+pub fn add_power_loss_note_until(
+    session: &Session,
+    scenario: &Arc<Scenario>,
+    options: &Options,
+    run: &mut OutcomeWithEvidence,
+    stop: &dyn Fn() -> bool,
+) -> Result<(), Error> {
     let Some(violation) = run.outcome.violations.first() else { return Ok(()) };
     let runs_programs = crate::program_hosts(scenario).first().is_some_and(|host| host == "n1");
     let has_linux_files =
@@ -90,12 +103,38 @@ pub fn add_power_loss_note(
     if !runs_programs && run.outcome.class.is_none() {
         return Ok(());
     }
-    let fails_fsync = |kind| session.registry.fault_properties(kind).onset == Onset::FailedFsync;
+    let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
+    // With another loss, a node may compute for ever. The result is `None` once the time is up.
+    let replay = |options: &Options, probe: Arc<Probe>| -> Result<Option<Outcome>, Error> {
+        let until = Cancellation::when(stop);
+        let registry = session.registry;
+        match try_run_until(scenario, registry, options, Default::default(), Some(probe), until) {
+            Ok(run) => Ok(Some(run.outcome)),
+            Err(RunError::Cancelled { .. }) => Ok(None),
+            Err(error) => Err(Error::of_run("", &error)),
+        }
+    };
+    let fails = |options: &Options, probe: Probe| -> Result<Option<bool>, Error> {
+        let outcome = replay(options, Arc::new(probe))?;
+        Ok(outcome.map(|it| it.violations.first().is_some_and(|it| it.check == violation.check)))
+    };
+    let keeping_faults = |is_kept: &dyn Fn(&FiredFault) -> bool| {
+        with_only_faults(
+            &options,
+            run.outcome.fired.iter().filter(|it| is_kept(it)).cloned().collect(),
+        )
+    };
+    let fails_fsync =
+        |kind: &str| session.registry.fault_properties(kind).onset == Onset::FailedFsync;
     let had_failed_fsync =
         run.outcome.faults.iter().any(|it| fails_fsync(&it.kind) && it.effects > 0);
-    if has_linux_files && had_failed_fsync {
-        let text = "an fsync failed in this run. Linux then marks its pages clean: they can be read, also after a \
-                    restart of the process, but no later fsync writes them. Recovery has to write that data again";
+    if has_linux_files
+        && had_failed_fsync
+        && fails(&keeping_faults(&|it| !fails_fsync(&it.kind)), Probe::default())? == Some(false)
+    {
+        let text = "the failure does not occur without this run's failed fsync. Linux then marks its pages clean: \
+                    they can be read, also after a restart of the process, but no later fsync writes them. \
+                    Recovery has to write that data again";
         run.evidence.notes.push(RunNote::new(NoteKind::Hint, violation.at_ns, "", text));
     }
     // A read is judged at the end of the run, but nothing after it can have caused its result.
@@ -105,32 +144,15 @@ pub fn add_power_loss_note(
     if run.first_lossy_power_loss_at.is_none_or(|at| at > violated_at) {
         return Ok(());
     }
-    let deadline = Instant::now() + REDUCTION_TIME_MAX;
-    let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
-    let replay = |probe: Arc<Probe>| -> Result<Outcome, Error> {
-        Ok(run_seed_attached(session, scenario, &options, RunObservers::default(), probe)?.outcome)
-    };
-    // With another loss, a node may compute for ever. The result is `None` once the time is up.
     let fails_with = |options: &Options, number: usize, loss: &Loss| {
-        let probe =
-            Arc::new(Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() });
-        let is_late = || Instant::now() >= deadline;
-        let until = Cancellation::when(&is_late);
-        match try_run_until(
-            scenario,
-            session.registry,
-            options,
-            Default::default(),
-            Some(probe),
-            until,
-        ) {
-            Ok(run) => Ok(Some(
-                run.outcome.violations.first().is_some_and(|it| it.check == violation.check),
-            )),
-            Err(RunError::Cancelled { .. }) => Ok(None),
-            Err(error) => Err(Error::of_run("", &error)),
-        }
+        fails(options, Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() })
     };
+    // Lost data seldom causes a hang, and one replay in which nothing is lost rules out all losses.
+    if run.outcome.class == Some(FailureClass::Liveness)
+        && fails_with(&options, 0, &Loss::default())? != Some(false)
+    {
+        return Ok(());
+    }
     let test_other_runs = |number: usize, power_loss: &RecordedPowerLoss| {
         test_cause(|branch_number, has_loss| {
             let branch = Some(Branch { at: power_loss.at_ns + 1, number: branch_number });
@@ -140,7 +162,7 @@ pub fn add_power_loss_note(
     };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });
-    if replay(probe.clone())?.digest != run.outcome.digest {
+    if replay(&options, probe.clone())?.is_none_or(|it| it.digest != run.outcome.digest) {
         return Ok(());
     }
     let power_losses = std::mem::take(&mut probe.observed().power_losses);
@@ -154,42 +176,38 @@ pub fn add_power_loss_note(
         if fails_without_it {
             continue;
         }
-        let is_cause = if runs_programs {
-            // Replays of programs are too slow for more continuations. A later fault may be the cause,
-            // and merely hit another moment in the replay without the loss.
-            let is_later = |at: u64| power_loss.at_ns < at && at < violated_at;
-            (!run.outcome.fired.iter().any(|fault| is_later(fault.at))).then_some(true)
-        } else if options.branch.is_some() {
-            // A run that has a branch already cannot get another.
-            None
+        let is_later = |at: u64| power_loss.at_ns < at && at < violated_at;
+        let has_later_faults = run.outcome.fired.iter().any(|fault| is_later(fault.at));
+        let mut confirming = options.clone();
+        // Replays of programs are too slow for more continuations, and a branch cannot get another.
+        let is_cause = if !runs_programs && options.branch.is_none() {
+            test_other_runs(number, power_loss) == Some(true)
+        } else if has_later_faults {
+            // One of them may be the cause, and merely hit another moment in the replay without the loss.
+            confirming = keeping_faults(&|fault| fault.at <= power_loss.at_ns);
+            fails_with(&confirming, number, &power_loss.loss)? == Some(true)
+                && fails_with(&confirming, number, &Loss::default())? == Some(false)
         } else {
-            test_other_runs(number, power_loss)
+            true
         };
-        // A hang depends on what is in flight at some fault, so nearly any change makes it disappear.
-        let is_hang =
-            run.evidence.violation_kind.as_ref().is_some_and(|it| it.timed_out_at_ns.is_some());
-        if !is_cause.unwrap_or(!is_hang) {
+        if !is_cause {
             break;
         }
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
-            let fails = fails_with(&options, number, loss).unwrap_or(Some(false));
+            let fails = fails_with(&confirming, number, loss).unwrap_or(Some(false));
             is_complete &= fails.is_some();
             fails
         });
         let Some(mut explanation) = explanation else { break };
         if runs_programs {
             add_callers(&power_loss.host, &mut [&mut explanation], |probe| {
-                replay(probe).map(drop)
+                replay(&options, probe).map(drop)
             })?;
         }
         let mut text =
             format!("this part of it suffices to fail the check: {}", explanation.sentence());
-        if is_cause.is_none() {
-            text +=
-                " (not confirmed in other continuations of the run, so it may be a coincidence)";
-        }
         if !is_complete {
             text += " (the replays took too long to reduce this further)";
         }
@@ -227,8 +245,7 @@ fn torn_write_hint<'a>(
     let torn: Vec<String> = power_losses.filter_map(describe).take(TORN_WRITES_MAX).collect();
     (!torn.is_empty()).then(|| {
         format!(
-            "no single power loss was confirmed as the cause, but a write was torn: {}. Check \
-             that recovery removes a torn record before it appends",
+            "no single power loss was confirmed as the cause. A write was torn: {}",
             torn.join("; ")
         )
     })

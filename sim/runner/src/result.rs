@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use host::internal::computation::COMPUTATION_WORK;
 use seed::evidence::{
-    CheckEvidence, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
+    CheckEvidence, FirstFailure, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
 };
 use seed::internal::{Death, DeathCause, LoadActivity, PROGRAM_EXIT_KIND, ReachedSite};
 use seed::outcome::{
@@ -117,6 +117,10 @@ pub struct SeedDetails {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub death: Option<Death>,
+    /// What went wrong before the first violation.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_failure: Option<FirstFailure>,
     /// The reasons why parts of the run could not be checked conclusively.
     #[serde(default)]
     pub undecided: Vec<String>,
@@ -258,6 +262,7 @@ impl SeedResult {
                 death.frames.clear();
                 death
             }),
+            first_failure: evidence.first_failure.clone(),
             undecided: outcome.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),

@@ -50,6 +50,7 @@
 //! does.
 
 // Public only for the other crates of this workspace.
+mod announcements;
 #[doc(hidden)]
 pub mod baseline;
 #[doc(hidden)]
@@ -58,6 +59,7 @@ pub(crate) mod budget;
 mod config;
 pub mod coverage;
 mod directory;
+mod early_end;
 mod envelope;
 mod frequency;
 pub mod kind;
@@ -66,6 +68,7 @@ pub mod known;
 mod merge;
 mod other_build;
 mod outcome;
+mod repeated_failures;
 mod rerun;
 mod reworded;
 mod run;
@@ -84,5 +87,7 @@ pub use outcome::{MissingSweepPart, SweepResult};
 pub use run::{LockedSweep, Sweep, SweepHandle};
 pub use runner::{PeakUsage, SeedIsolation, WorkerConfig};
 pub use spec::ScenarioRunSpec;
+#[doc(hidden)]
+pub use state::Announcement;
 pub use state::SweepEvent;
 pub use tally::{InconclusiveTolerance, SweepTally};

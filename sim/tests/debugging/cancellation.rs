@@ -2,14 +2,17 @@
 //! test cancels once it sees that the run is in its endless part.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Barrier, OnceLock};
 use std::time::Duration;
 
 use host::Host;
+use kernel::explanation::{Explainer, ExplanationBudget};
 use kernel::internal::{Cancellation, RunError, try_run_until};
 use kernel::investigation::find_needed_faults;
+use kernel::loss_cause::add_power_loss_note;
 use kernel::outcome::OutcomeWithEvidence;
 use kernel::registry::{NoParams, define_node};
 use kernel::run::{Options, leak};
@@ -55,13 +58,20 @@ impl Subject {
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
     {
-        let mut registry = tank::builtin_registry();
-        let run = move |host, _: NoParams, _| node(host);
-        registry.nodes.push(define_node("subject", "Under test.", &[], &[], |_| Ok(()), run));
         let keys = "duration = '24h'
             cluster = { node = 'subject', hosts = 1 }
             workload = [{ kind = 'program', count = 1, run = 'sleep 86000' }]
             check.always = ['command_succeeds']";
+        Subject::of_node_with(name, keys, node)
+    }
+
+    fn of_node_with<F>(name: &'static str, keys: &str, node: fn(Host) -> F) -> Subject
+    where
+        F: Future<Output = io::Result<()>> + Send + 'static,
+    {
+        let mut registry = tank::builtin_registry();
+        let run = move |host, _: NoParams, _| node(host);
+        registry.nodes.push(define_node("subject", "Under test.", &[], &[], |_| Ok(()), run));
         Subject::new(name, Session::new(leak(registry)), keys, "")
     }
 
@@ -166,13 +176,19 @@ fn task_that_never_awaits_does_not_hold_back_the_caller() {
 }
 
 /// Only the crash keeps n2 from its endless loop.
-#[test]
-fn replay_that_never_ends_does_not_hold_back_the_report() {
-    let keys = "cluster = { hosts = 2, program = 'sh {here}/cancel_replay {id}' }
-        fault = [{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }]";
+fn subject_that_loops_without_its_fault(name: &'static str) -> Subject {
+    let keys = format!(
+        "cluster = {{ hosts = 2, program = 'sh {{here}}/{name} {{id}}' }}
+        fault = [{{ kind = 'crash', on = 'n2', when = '600ms', lasts = '300ms' }}]"
+    );
     let script =
         format!("mkdir lock || exit 1\nsleep 1.8\n[ $1 = 1 ] || {ENDLESS_LOOP}\nsleep 999");
-    let subject = Subject::of_programs("cancel_replay", keys, &script);
+    Subject::of_programs(name, &keys, &script)
+}
+
+#[test]
+fn replay_that_never_ends_does_not_hold_back_the_report() {
+    let subject = subject_that_loops_without_its_fault("cancel_replay");
     let run = subject.run(Cancellation::default()).unwrap();
     let Subject { session, scenario, .. } = &subject;
     let process = OnceLock::new();
@@ -182,4 +198,66 @@ fn replay_that_never_ends_does_not_hold_back_the_report() {
     assert!(!process.get().unwrap().exists());
     // The replay has not shown that the failure needs the crash.
     assert_eq!((needed.indices, needed.is_minimal), (vec![0], false));
+}
+
+#[test]
+fn verdict_and_command_are_printed_before_any_replay_ends() {
+    let subject = subject_that_loops_without_its_fault("cancel_opening");
+    let mut command = subject.project.command("run test.toml");
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut buffer = [0; 1 << 16];
+    let mut text = String::new();
+    while !text.contains("  rerun ") {
+        let count = child.stdout.as_mut().unwrap().read(&mut buffer).unwrap();
+        assert!(count > 0, "{text}");
+        text += &String::from_utf8_lossy(&buffer[..count]);
+    }
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(text.contains("n2 gave up") && !text.contains("faults:"), "{text}");
+}
+
+#[test]
+fn one_budget_ends_every_replay_of_a_report() {
+    let subject = subject_that_loops_without_its_fault("cancel_budget");
+    let mut run = subject.run(Cancellation::default()).unwrap();
+    let explainer = Explainer {
+        session: &subject.session,
+        name: "unused",
+        overrides: &Default::default(),
+        scenario: &subject.scenario,
+        options: &Options::seed(0),
+        finds_power_loss: true,
+        finds_faults: true,
+        traces_in_detail: true,
+    };
+    let time = Duration::from_millis(200);
+    let findings =
+        explainer.explain(&mut run, ExplanationBudget::start(time, Duration::ZERO)).unwrap();
+    assert_eq!(findings.spent_budget, Some(time));
+    assert!(!findings.fails_without_faults && !findings.needed_faults.unwrap().is_minimal);
+}
+
+#[test]
+fn one_replay_rules_out_all_power_losses_as_the_cause_of_a_hang() {
+    static BOOT_COUNT: AtomicU64 = AtomicU64::new(0);
+    let keys = "duration = '1s'
+        cluster = { node = 'subject', hosts = 1 }
+        workload = [{ kind = 'program', count = 1, run = 'sleep 0.9' }]
+        check.eventually = ['leader_within(1s)']
+        fault = [
+            { kind = 'power_loss', when = '200ms', lasts = '10ms' },
+            { kind = 'power_loss', when = '500ms', lasts = '10ms' },
+        ]";
+    let subject = Subject::of_node_with("cancel_hang", keys, |host| async move {
+        BOOT_COUNT.fetch_add(1, SeqCst);
+        let file = host.disk().open("log", host::OpenMode::Fresh).await?;
+        file.append(host::IoClass("log"), vec![1; 100_000].into()).await?;
+        std::future::pending().await
+    });
+    let mut run = subject.run(Cancellation::default()).unwrap();
+    assert!(run.outcome.exit_code() == 2 && run.first_lossy_power_loss_at.is_some());
+    let boots_per_run = BOOT_COUNT.swap(0, SeqCst);
+    add_power_loss_note(&subject.session, &subject.scenario, &Options::seed(0), &mut run).unwrap();
+    assert_eq!(BOOT_COUNT.load(SeqCst), boots_per_run);
 }

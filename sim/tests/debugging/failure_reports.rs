@@ -152,7 +152,9 @@ fn sweep_lists_each_kind_once() {
 fn fault_is_not_blamed_for_what_happens_later_without_it() {
     let project = project_that_fails_after_a_crash("report_later");
     let text = std::fs::read_to_string(project.directory.join("test.toml")).unwrap();
-    for (id, phrase) in [(2, "also occurs without them"), (1, "without faults, n1 fails instead")] {
+    for (id, phrase) in
+        [(2, "also fails without any fault"), (1, "without faults, n1 fails instead")]
+    {
         let script = format!("mkdir lock 2>&- && sleep 1.8 && [ {{id}} != {id} ] &&");
         project.write(
             "test.toml",

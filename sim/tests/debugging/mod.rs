@@ -4,7 +4,9 @@
 mod branches;
 mod break_on;
 mod cancellation;
+mod confirmed_advice;
 mod failure_reports;
+mod first_cause;
 mod gdb;
 mod kept_plans;
 mod logs;

@@ -93,7 +93,7 @@ fn commands_are_scheduled_as_their_prefixes_say() {
 fn a_command_that_fails_or_hangs_fails_the_run() {
     for (name, script, text) in [
         ("first_x", "exit 3", "exit code 3 on n2"),
-        ("anytime_x", "echo books differ; exit 1", "exit code 1 on n2: books differ"),
+        ("anytime_x", "echo books differ; exit 1", "exit code 1 on n2/tester: books differ"),
         ("first_x", "kill -KILL $$", "exit code 137"),
         ("finally_x", "exit 1", "main/finally_x exits with 0"),
         ("eventually_x", "sleep 9999", "no exit within"),

@@ -2,6 +2,7 @@
 
 mod baseline;
 mod budget;
+mod early_failures;
 mod findings;
 mod interrupt;
 mod library;

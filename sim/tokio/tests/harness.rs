@@ -179,6 +179,10 @@ fn printed_commands_replay_the_failure_and_its_files_exist() {
     assert!(read("output  ").contains("n1  stored 1\n"));
     let [seed, plan] = values(&output, "rerun  ")[..] else { panic!("{output}") };
     assert!(seed.contains("--cfg madsim"));
+    // The harness prints what it has captured only after the test's result.
+    let (uncaptured, _) = output.split_once("FAILED").unwrap();
+    assert_eq!(values(uncaptured, "replay it with"), [seed], "{output}");
+    assert!(uncaptured.contains("fails: acknowledged writes lost"), "{output}");
     assert!(seed.ends_with(" harness::fixture_failing -- --exact --include-ignored"));
     let replay = |command: &str| run("failing", command.split_once(" cargo test ").unwrap().0).1;
     // The violation and its operations. The timelines differ, since only the replay explains its own power loss.

@@ -182,10 +182,8 @@ fn test_scenario(
     for plan in plans.iter().filter(|_| !is_interrupted) {
         let mut overrides = overrides.clone();
         overrides.plan_path = Some(plan.into());
-        print_stdout(&format!(
-            "\n{}",
-            super::run::run_and_render(session, name, &overrides, args.seed)?
-        ));
+        print_stdout("\n");
+        super::run::run_and_print(session, name, &overrides, args.seed)?;
     }
     Ok(result.exit_code())
 }

@@ -5,19 +5,19 @@
 //! runs with different faults could not be compared.
 
 mod debug;
-mod findings;
+mod explain;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use clap::{Args, ValueEnum};
 use kernel::breakpoint::EventBreakpoint;
 use kernel::cause::CauseSearchConfig;
 use kernel::changes::RunOverrides;
-use kernel::crash::explain::{REDUCTION_TIME_MAX, add_power_loss_note};
-use kernel::diagnosis::{RunSeedFn, replay_with_longer_settle, replay_without_final_fault};
 use kernel::error::Error;
+use kernel::explanation::{Explainer, Findings};
 use kernel::files::write_atomically;
 use kernel::history::Trace;
 use kernel::internal::{idle_observer, run_seed_attached, save_costs_of_run, with_sites};
@@ -30,11 +30,10 @@ use kernel::scenario::Scenario;
 use kernel::search::AIM_KEY;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::progress::{ProgressLine, run_with_progress_updates};
+use report::progress::run_with_progress_updates;
 use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
 use report::run::labels::HostLabels;
-use report::run::text::Diagnosis;
 use report::run::text::{MetricFilter, RunReport};
 use report::run::why::{Why, render_why_section};
 use report::run_json::JsonExtras;
@@ -43,7 +42,6 @@ use report::terminal::{print_stderr, print_stdout};
 use super::cause;
 use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
 use debug::ProgramDebugging;
-use findings::Findings;
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -145,18 +143,43 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     )?;
     // Only an observed run has critical paths and samples of real memory.
     let observer = files.observer().or_else(|| (args.why || args.series).then(idle_observer));
+    let started_at = Instant::now();
     let mut run = run_with_breakpoint(args.break_on.as_ref(), observer, |observer| {
         run_seed_with_debugging(session, &scenario, &options, observer, &debugging)
     })?;
+    let run_time = started_at.elapsed();
     debugging.finish()?;
     files.finish(&mut run)?;
     let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
     let replay_overrides = args.changes.with_costs(costs.as_deref());
+    let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
+    let is_human = args.format == OutputFormat::Human;
+    if is_human {
+        let opening = RunReport {
+            override_args: replay_overrides.to_shell_arguments(),
+            evidence: &run.evidence,
+            with_trace,
+            ..RunReport::new(session, &args.scenario, &scenario, &run.outcome)
+        };
+        print_stdout(&opening.render_opening());
+    }
+    let has_timeline = options.trace != Trace::Off || args.report.is_some();
+    let explainer = Explainer {
+        session,
+        name: &args.scenario,
+        overrides: &replay_overrides,
+        scenario: &scenario,
+        options: &options,
+        finds_power_loss: true,
+        finds_faults: has_timeline,
+        traces_in_detail: has_timeline,
+    };
     let mut findings = Findings::default();
     if args.debug.gdb.is_none() && args.log.is_none() {
-        explain_with_progress(session, &scenario, &options, &mut run)?;
-        if options.trace != Trace::Off || args.report.is_some() {
-            findings = Findings::of(session, &scenario, &options, &run);
+        if is_human || has_timeline {
+            findings = explain::explain(&explainer, &mut run, run_time)?;
+        } else {
+            explain::add_notes(&explainer, &mut run, run_time)?;
         }
     }
     let outcome = &run.outcome;
@@ -190,19 +213,11 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         kernel::trace_file::write_trace_file(path, &outcome.entries)?;
         print_stderr(&format!("trace saved to {}\n", path.display()));
     }
-    let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
     let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
         override_args: replay_overrides.to_shell_arguments(),
         evidence: &run.evidence,
-        needed_faults: findings.needed_faults.as_ref(),
-        detailed_trace: findings.detailed_trace.as_ref(),
-        diagnosis: match args.format {
-            OutputFormat::Human => {
-                diagnose_with_progress(session, &args.scenario, &replay_overrides, &run)?
-            }
-            OutputFormat::Json => None,
-        },
+        findings: &findings,
         fix_outcome: fix_run.as_ref().map(|fix_run| &fix_run.outcome),
         series: Some(&series),
         fix_series: fix_series.as_ref(),
@@ -236,10 +251,13 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
-            let page = RunReport { outcome, needed_faults: None, detailed_trace: None, ..page };
-            print_stdout(&page.render());
+            let mut findings = findings.clone();
+            findings.detailed_trace = None;
+            print_stdout(
+                &RunReport { outcome, findings: &findings, ..page }.render_after_opening(),
+            );
         }
-        OutputFormat::Human => print_stdout(&page.render_with_optional_trace()),
+        OutputFormat::Human => print_stdout(&page.render_after_opening()),
     }
     if let Some(warning) = replay.and_then(|replay| replay.not_reproduced_warning()) {
         print_stderr(&warning);
@@ -256,30 +274,46 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     Ok(outcome.exit_code())
 }
 
-/// Runs a seed and returns its report, as `run` prints it but with only the metrics that the
-/// scenario names.
-pub fn run_and_render(
+/// Runs a seed and prints its report, as `run` does but with only the metrics that the scenario names.
+pub fn run_and_print(
     session: &Session,
     name_or_path: &str,
     overrides: &RunOverrides,
     seed: u64,
-) -> Result<String, Error> {
-    let (scenario, options, run) = load_and_run(session, name_or_path, overrides, seed)?;
+) -> Result<(), Error> {
+    let started_at = Instant::now();
+    let (scenario, options, mut run) = load_and_run(session, name_or_path, overrides, seed)?;
+    let run_time = started_at.elapsed();
     let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
     let overrides = &overrides.with_costs(costs.as_deref());
-    let findings = Findings::of(session, &scenario, &options, &run);
-    let series = run.series.to_series();
-    let report = RunReport {
-        override_args: overrides.to_shell_arguments(),
-        evidence: &run.evidence,
-        needed_faults: findings.needed_faults.as_ref(),
-        detailed_trace: findings.detailed_trace.as_ref(),
-        diagnosis: diagnose_with_progress(session, name_or_path, overrides, &run)?,
-        metric_filter: MetricFilter::Listed,
-        series: Some(&series),
-        ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
+    let render = |run: &OutcomeWithEvidence, findings: Option<&Findings>| {
+        let series = run.series.to_series();
+        let report = RunReport {
+            override_args: overrides.to_shell_arguments(),
+            evidence: &run.evidence,
+            metric_filter: MetricFilter::Listed,
+            series: Some(&series),
+            ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
+        };
+        match findings {
+            None => report.render_opening(),
+            Some(findings) => RunReport { findings, ..report }.render_after_opening(),
+        }
     };
-    Ok(report.render())
+    print_stdout(&render(&run, None));
+    let explainer = Explainer {
+        session,
+        name: name_or_path,
+        overrides,
+        scenario: &scenario,
+        options: &options,
+        finds_power_loss: true,
+        finds_faults: true,
+        traces_in_detail: true,
+    };
+    let findings = explain::explain(&explainer, &mut run, run_time)?;
+    print_stdout(&render(&run, Some(&findings)));
+    Ok(())
 }
 
 /// Runs a seed and returns only the notes of its report.
@@ -303,41 +337,8 @@ fn load_and_run(
     let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
     let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
-    let mut run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
-    explain_with_progress(session, &scenario, &options, &mut run)?;
+    let run = run_seed_with_debugging(session, &scenario, &options, None, &debugging)?;
     Ok((scenario, options, run))
-}
-
-/// Adds a note on what a power loss dropped, if that made the run fail.
-fn explain_with_progress(
-    session: &Session,
-    scenario: &Arc<Scenario>,
-    options: &Options,
-    run: &mut OutcomeWithEvidence,
-) -> Result<(), Error> {
-    let mut progress =
-        ProgressLine::new("replaying the power losses", REDUCTION_TIME_MAX.as_secs());
-    let explain = || add_power_loss_note(session, scenario, options, run);
-    let result = run_with_progress_updates(|| progress.tick_elapsed(), explain);
-    progress.clear();
-    result
-}
-
-fn diagnose_with_progress(
-    session: &Session,
-    name_or_path: &str,
-    overrides: &RunOverrides,
-    run: &OutcomeWithEvidence,
-) -> Result<Option<Diagnosis>, Error> {
-    let examine: RunSeedFn<'_> =
-        &|scenario, options| run_seed_with_progress(session, scenario, options);
-    if let Some(diagnosis) =
-        replay_with_longer_settle(session, name_or_path, overrides, run, examine)?
-    {
-        return Ok(Some(Diagnosis::Timeout(diagnosis)));
-    }
-    let diagnosis = replay_without_final_fault(session, name_or_path, overrides, run, examine)?;
-    Ok(diagnosis.map(Diagnosis::FinalFault))
 }
 
 /// Rejects a `--keep-plan` path that would overwrite the scenario file.

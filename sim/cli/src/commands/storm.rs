@@ -269,6 +269,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     config.site_memory = site_memory;
     let runs_for_baseline = baseline.as_ref().map(|_| 0..run_count_min(config.run_spec.search));
     let default_runs = runs_for_baseline.clone().unwrap_or(DEFAULT_RUNS);
+    // Seeds that were asked for, or whose results are compared or combined with others, all run.
+    config.ends_if_no_fault_is_needed = given_seeds.is_none()
+        && findings.known.is_none()
+        && baseline.is_none()
+        && !has_failed_probe
+        && args.runner.shard.is_none()
+        && args.runner.out.is_none();
     config.seeds = given_seeds.or(args.budget.is_none().then_some(default_runs));
     config.time_budget = args.budget;
     config.budget_seeds_min = runs_for_baseline.map_or(0, |runs| runs.end);
@@ -323,7 +330,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     {
         let (overrides, seed) =
             replay_of(SweepSummary(&result).simplest_example(failures).failed_seed.seed);
-        print_stdout(&super::run::run_and_render(session, scenario, &overrides, seed)?);
+        super::run::run_and_print(session, scenario, &overrides, seed)?;
     } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
     {
         let (overrides, seed) = replay_of(seed);

@@ -288,6 +288,9 @@ pub fn run_and_report(
                 print_stdout(&format!("{json}\n"));
             }
         }
+        SweepEvent::FirstOfKind(failure) => {
+            progress::print_diagnostic(&SweepSummary(failure.0).render_announcement());
+        }
         SweepEvent::Progress { finished, failed } => match deadline {
             Some(deadline) => progress.tick_until(deadline, finished, failed),
             None => progress.tick(finished, failed),

@@ -72,20 +72,30 @@ fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&report.override_args)]);
+    let labels = HostLabels::of(report.scenario);
+    let first = report.evidence.first_failure.iter().map(|it| {
+        let text = labels.label_sentence(&it.text);
+        sentence(&format!("first, at {}: {text}; then ", format_seconds(it.at_ns)))
+    });
     let explanation = match report.deciding_violation() {
         Some(v) if v.check == death::BUILT_IN_CHECK => {
-            let text = death::describe(&v.text, death);
+            let text = labels.label_sentence(&death::describe(&v.text, death));
             sentence(&format!("failed at {}: {text}", format_seconds(v.at_ns)))
         }
         Some(v) => Html::from_iter([
             Html::text_element("strong", "bad", &v.check),
-            sentence(&format!(" violated at {}: {}", format_seconds(v.at_ns), v.text)),
+            sentence(&format!(
+                " violated at {}: {}",
+                format_seconds(v.at_ns),
+                labels.label_sentence(&v.text)
+            )),
         ]),
         None => {
             let checked = report.render_checked_summary().replacen('\n', ";\n", 1);
             sentence((checked + &report.render_why_inconclusive()).trim_end_matches([';', '\n']))
         }
     };
+    let explanation = Html::from_iter(first.chain([explanation]));
     HtmlPage::new(&format!("{}, seed {}", o.scenario, o.seed))
         .with_badge(VerdictSeverity::of(o.verdict), &report.verdict_and_class())
         .with_intro(Html::element(

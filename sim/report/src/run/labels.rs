@@ -5,6 +5,10 @@ use std::collections::BTreeMap;
 use kernel::scenario::Scenario;
 use serde::Serialize;
 
+/// What precedes the output of a program or a node in a sentence of the simulator.
+const QUOTED_OUTPUT_MARKERS: [&str; 6] =
+    ["\n", "its last line: ", " exited with ", " killed by ", "panic", " refuses: "];
+
 /// The group of each host that has one.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct HostLabels(BTreeMap<String, String>);
@@ -36,10 +40,25 @@ impl HostLabels {
         text.split_inclusive([' ', ',']).map(label).collect()
     }
 
-    /// Labels the host with which a sentence starts. The rest may be the user's text.
-    pub(crate) fn label_subject(&self, text: &str) -> String {
-        let (subject, rest) = text.split_at(text.find([' ', ':']).unwrap_or(0));
-        self.label(subject) + rest
+    /// Labels the hosts in a sentence that may quote the user's keys, values and output, which stay as
+    /// they are. So do further lines.
+    pub(crate) fn label_sentence(&self, text: &str) -> String {
+        let end = QUOTED_OUTPUT_MARKERS.iter().filter_map(|marker| text.find(marker)).min();
+        let (sentence, output) = text.split_at(end.unwrap_or(text.len()));
+        let is_in_word = |c: char| c.is_alphanumeric() || "-_./".contains(c);
+        let mut labelled = String::new();
+        let mut open_quote = None;
+        for part in sentence.split_inclusive(|c| !is_in_word(c)) {
+            let word = part.trim_end_matches(|c| !is_in_word(c)).trim_end_matches('.');
+            labelled += &if open_quote.is_none() { self.label(word) } else { word.to_string() };
+            labelled += &part[word.len()..];
+            match part.chars().last().filter(|c| matches!(c, '"' | '`')) {
+                quote if open_quote.is_none() => open_quote = quote,
+                quote if open_quote == quote => open_quote = None,
+                _ => {}
+            }
+        }
+        labelled + output
     }
 
     /// The labels of all hosts that have a group, in the order of their numbers.
@@ -48,5 +67,19 @@ impl HostLabels {
         hosts.sort_by_key(|host| host.len());
         let labels: Vec<String> = hosts.into_iter().map(|host| self.label(host)).collect();
         (!labels.is_empty()).then(|| labels.join(", "))
+    }
+}
+
+#[test]
+fn hosts_are_labelled_but_not_in_the_text_of_the_user() {
+    let labels =
+        HostLabels([("n1", "api"), ("n2", "db")].map(|(a, b)| (a.into(), b.into())).into());
+    for (text, labelled) in [
+        ("c1 found that n1:80 lags n2.", "c1 found that n1/api:80 lags n2/db."),
+        ("n2's write \"n1\" to n1.wal, n1/api, n12", "n2/db's write \"n1\" to n1.wal, n1/api, n12"),
+        ("n1: the program exited with 1: no n2", "n1/api: the program exited with 1: no n2"),
+        ("`--gdb n1` stops n1\nn2", "`--gdb n1` stops n1/api\nn2"),
+    ] {
+        assert_eq!(labels.label_sentence(text), labelled);
     }
 }

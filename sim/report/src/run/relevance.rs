@@ -6,6 +6,7 @@
 //! is unusual, or is close in time to the violation or to a fault that matters. Each selected event
 //! lowers the rank of similar ones, so that one kind does not fill the timeline.
 
+mod elections;
 mod score;
 mod terms;
 
@@ -27,6 +28,8 @@ const MINOR_EVENTS_MAX: usize = 30_000;
 const SCORE_MIN: f64 = 1.3;
 /// The most faults, and the most operations, that are shown whatever their scores.
 const PINNED_MAX: usize = 5;
+/// Elections get at most one in this many lines.
+const LINES_PER_ELECTION: usize = 3;
 /// The last long computation of a program is shown if it began at most this long before the failure.
 const COMPUTATION_AGE_MAX_NS: Time = 20_000_000_000;
 /// The factors by which a selected event lowers the score of events of its kind, on its host and on others.
@@ -74,6 +77,7 @@ pub fn select(trace: &[RunTraceLine], query: &Query<'_>, max_lines: usize) -> Ti
     if query.chain.is_some() && query.operations.is_empty() {
         chosen.extend(culprit.and_then(|index| predecessor(&candidates, index)));
     }
+    chosen.extend(elections::select(past, query.began_at(), max_lines / LINES_PER_ELECTION));
     candidates.retain(|it| it.score >= SCORE_MIN && !chosen.contains(&it.index));
     while chosen.len() < max_lines {
         let best = (0..candidates.len())
@@ -113,6 +117,13 @@ impl Candidate<'_> {
 }
 
 impl Query<'_> {
+    /// The time of the first operation or fault that is known to matter.
+    fn began_at(&self) -> Time {
+        let faults = self.needed_faults.iter().flatten().map(|fault| fault.at);
+        let operations = self.operations.iter().map(|operation| operation.invoked_ns);
+        faults.chain(operations).min().unwrap_or(self.failed_at)
+    }
+
     fn events_until_failure<'a>(&self, trace: &'a [RunTraceLine]) -> &'a [RunTraceLine] {
         let end = trace.partition_point(|line| line.at <= self.failed_at);
         // The next phase starts in the instant in which a liveness check gives up.

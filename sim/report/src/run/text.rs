@@ -15,10 +15,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::draw::RandomStreams;
 use kernel::evidence::{CheckEvidence, NoteKind};
-use kernel::internal::{RunSeries, TimeBreakdown};
-use kernel::investigation::{DetailedTrace, NeededFaults};
+use kernel::explanation::Findings;
+use kernel::internal::{RunSeries, TimeBreakdown, drawn_settings};
 use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
 use kernel::plan::FiredFault;
 use kernel::registry::Registry;
@@ -40,11 +39,12 @@ use host::text::shell_quote;
 
 use kernel::session::Session;
 
-pub use diagnosis::Diagnosis;
 pub use evidence::format_labelled;
 
 /// The default for runs whose evidence was not kept.
 static NO_EVIDENCE: LazyLock<CheckEvidence> = LazyLock::new(CheckEvidence::default);
+/// The default for runs that were not replayed.
+static NO_FINDINGS: LazyLock<Findings> = LazyLock::new(Findings::default);
 
 /// The column at which the verdict starts in the first line.
 const VERDICT_COLUMN: usize = 82;
@@ -64,12 +64,8 @@ pub struct RunReport<'a> {
     pub outcome: &'a Outcome,
     /// The evidence for the verdict.
     pub evidence: &'a CheckEvidence,
-    /// The result of rerunning the seed with one setting changed.
-    pub diagnosis: Option<Diagnosis>,
-    /// The faults that suffice for the failure.
-    pub needed_faults: Option<&'a NeededFaults>,
-    /// A fuller trace of the failure than the outcome has.
-    pub detailed_trace: Option<&'a DetailedTrace>,
+    /// What replays of a failing run have found.
+    pub findings: &'a Findings,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
     pub fix_outcome: Option<&'a Outcome>,
     /// The series of the run, and those of its fix.
@@ -128,9 +124,7 @@ impl<'a> RunReport<'a> {
             override_args: String::new(),
             outcome,
             evidence: &NO_EVIDENCE,
-            diagnosis: None,
-            needed_faults: None,
-            detailed_trace: None,
+            findings: &NO_FINDINGS,
             fix_outcome: None,
             series: None,
             fix_series: None,
@@ -146,16 +140,28 @@ impl<'a> RunReport<'a> {
 
     /// Renders the report.
     pub fn render(&self) -> String {
-        let notes = reported_notes(self.outcome, self.evidence);
-        if let Some(violation) = self.deciding_violation() {
-            return self.render_failure(violation, &notes);
-        }
-        self.render_overview(&notes)
+        self.render_opening() + &self.render_body()
     }
 
-    /// Renders the report, followed by the trace if `with_trace` is set.
-    pub fn render_with_optional_trace(&self) -> String {
-        let page = self.render();
+    /// Renders the start of a failure's report, which needs no replay: the verdict, the violation and
+    /// the command that reruns it. It is empty for a run that has not failed.
+    pub fn render_opening(&self) -> String {
+        let Some(violation) = self.deciding_violation() else { return String::new() };
+        let violation = self.render_violation(violation) + &self.render_rerun_command();
+        format!("{}\n{violation}\n", self.render_header())
+    }
+
+    fn render_body(&self) -> String {
+        let notes = reported_notes(self.outcome, self.evidence);
+        match self.deciding_violation() {
+            Some(violation) => self.render_failure(violation, &notes),
+            None => self.render_overview(&notes),
+        }
+    }
+
+    /// Renders what follows the opening: the rest of the report, and the trace if `with_trace` is set.
+    pub fn render_after_opening(&self) -> String {
+        let page = self.render_body();
         if !self.with_trace {
             return page;
         }
@@ -167,8 +173,9 @@ impl<'a> RunReport<'a> {
     pub fn render_notes(&self) -> String {
         let mut notes = reported_notes(self.outcome, self.evidence);
         notes.retain(|note| note.kind != NoteKind::ReplayRisk);
-        let mut parts = notes::render_crashes(&notes, true);
-        parts.extend(notes::render_remarks(&notes));
+        let labels = HostLabels::of(self.scenario);
+        let mut parts = notes::render_crashes(&notes, &labels, true);
+        parts.extend(notes::render_remarks(&notes, &labels));
         parts.extend(notes::render_refusals(&notes));
         parts.join("\n")
     }
@@ -198,7 +205,10 @@ impl<'a> RunReport<'a> {
                  use --set scale=1 for full size\n"
             ));
         }
-        head.push_str(&self.render_sampled_program_settings());
+        // Built-in nodes have too many for a run that needs no debugging.
+        if o.class.is_none() && self.scenario.cluster.node.0 == "program" {
+            head.extend(self.render_drawn_settings());
+        }
         match self.render_why_inconclusive().as_str() {
             "" => head,
             reasons => format!("{head}\n{reasons}"),
@@ -231,26 +241,31 @@ impl<'a> RunReport<'a> {
             wrap_text(&format!("{}: {about}", self.colour_mode.bold(&v.check)), 2, 120)
         });
         let text = death::describe(&v.text, self.evidence.death.as_ref());
-        let v =
-            &Violation { text: HostLabels::of(self.scenario).label_subject(&text), ..v.clone() };
+        let labels = HostLabels::of(self.scenario);
+        let labelled =
+            |v: &Violation, text| Violation { text: labels.label_sentence(text), ..v.clone() };
+        let first_failure = self.evidence.first_failure.as_ref();
+        let first = first_failure.map_or(String::new(), |it| {
+            let label = format!("first, at {}", format_seconds(it.at_ns));
+            format_labelled(&label, &labels.label_sentence(&it.text)) + "\n"
+        });
         let others = self.outcome.violations.iter().filter(|o| o.check != v.check);
         let mut others: Vec<&str> = others.map(|o| o.check.as_str()).collect();
         others.dedup();
         others.retain(|check| *check != death::BUILT_IN_CHECK);
-        let mut deaths = self
-            .outcome
-            .violations
-            .iter()
-            .filter(|it| it.check == death::BUILT_IN_CHECK && it.check != v.check);
-        let death = deaths.next().map_or(String::new(), |it| violation_message(it, 2));
+        let is_first = |it: &Violation| {
+            let host = first_failure.and_then(|first| first.host.as_deref());
+            host.is_some() && it.blamed_hosts().first().copied() == host
+        };
+        let is_death = |it: &&Violation| it.check == death::BUILT_IN_CHECK && it.check != v.check;
+        let death = self.outcome.violations.iter().filter(is_death).find(|it| !is_first(it));
+        let death = death.map_or(String::new(), |it| violation_message(&labelled(it, &it.text), 2));
         let also = match others.as_slice() {
             [] => String::new(),
             many => format!("  also violated: {}\n", many.join(", ")),
         };
-        let diagnosis = self.diagnosis.as_ref().map_or(String::new(), |it| {
-            wrap_text(&it.describe(self.test_command.is_some()), 2, 100)
-        });
-        format!("{description}{}{also}{death}{diagnosis}", violation_message(v, 2))
+        let message = violation_message(&labelled(v, &text), 2);
+        format!("{first}{description}{message}{also}{death}")
     }
 
     /// Lists at most `rows_max` faults.
@@ -288,7 +303,9 @@ impl<'a> RunReport<'a> {
 
     fn labelled_fault_cells(&self, fault: &FiredFault) -> Vec<String> {
         let mut cells = fault_table_cells(fault);
-        cells[2] = HostLabels::of(self.scenario).label_all(&cells[2]);
+        let labels = HostLabels::of(self.scenario);
+        cells[2] = labels.label_all(&cells[2]);
+        cells[3] = labels.label_sentence(&cells[3]);
         cells
     }
 
@@ -345,16 +362,11 @@ impl<'a> RunReport<'a> {
         }
     }
 
-    /// The variables and settings that the seed picked for a program. Built-in nodes have too many.
-    fn render_sampled_program_settings(&self) -> String {
-        let streams = RandomStreams::new(self.outcome.seed);
-        let settings = self.scenario.drawn_node_settings(&streams).into_iter();
-        let sampled: Vec<_> = settings.chain(self.scenario.drawn_variables(&streams)).collect();
-        if sampled.is_empty() || self.scenario.cluster.node.0 != "program" {
-            return String::new();
-        }
+    fn render_drawn_settings(&self) -> Option<String> {
+        let drawn = drawn_settings(self.scenario, self.registry, self.outcome.seed);
         let setting = |(key, value): &(String, String)| format!("{key}={}", shell_quote(value));
-        format_labelled("this seed has", &sampled.iter().map(setting).collect::<Vec<_>>().join(" "))
+        let settings: Vec<String> = drawn.iter().map(setting).collect();
+        (!settings.is_empty()).then(|| format_labelled("this seed has", &settings.join(" ")))
     }
 }
 

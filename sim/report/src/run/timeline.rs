@@ -290,6 +290,9 @@ fn split_summary_and_details<'a>(line: &'a RunTraceLine, labels: &HostLabels) ->
         "fault" => (labels.label_all(&humanise_units(&line.text)), ""),
         "phase" => (line.text.clone(), ""),
         // A program's output may contain commas, so it is not split.
+        "program" if line.word == "request_unserved" => {
+            (format!("{} {}", labels.label(&line.host), labels.label_sentence(&line.text)), "")
+        }
         "program" | "history" => (format!("{} {}", labels.label(&line.host), line.text), ""),
         _ => (format!("{} {head}", labels.label(&line.host)), note),
     }

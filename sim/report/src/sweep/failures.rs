@@ -3,8 +3,7 @@
 use kernel::sweep::tally::{FailureExample, FailuresOfKind};
 
 use super::summary::SweepSummary;
-use crate::run::death::{BUILT_IN_CHECK, class_label, describe};
-use crate::run::labels::HostLabels;
+use crate::run::death::{BUILT_IN_CHECK, class_label};
 use crate::run::text::format_labelled;
 use crate::table::wrap_first_line;
 use crate::terminal::ColourMode;
@@ -47,6 +46,7 @@ impl SweepSummary<'_> {
                 text += &format!("        {}\n", colour.bad(&line));
             }
         }
+        text.extend(self.describe_early_end().map(|it| wrap_first_line(&it, 2, 120)));
         text.extend(
             tally
                 .first_test_mistake
@@ -72,19 +72,33 @@ impl SweepSummary<'_> {
         std::iter::once(first).chain(others).min_by_key(aim_length).unwrap_or(first)
     }
 
-    fn render_kind(&self, label: &str, failures: &FailuresOfKind) -> String {
-        let FailureExample { failed_seed, reason, death, .. } = self.simplest_example(failures);
+    /// Renders the failure of a run that has just ended, which is the only one in this result.
+    pub fn render_announcement(&self) -> String {
+        let examples = self.tally.failures_by_kind.values().map(|it| &it.first_example);
+        examples.map(|it| self.render_example("failing", it)).collect()
+    }
+
+    /// Says why no other seed has run, if the first needs no fault to fail.
+    pub(super) fn describe_early_end(&self) -> Option<String> {
+        let text = "this seed also fails without any fault, so no other has run; --seeds runs them anyway\n";
+        self.has_ended_without_faults.then(|| text.to_string())
+    }
+
+    fn render_example(&self, label: &str, example: &FailureExample) -> String {
+        let FailureExample { failed_seed, death, .. } = example;
         let mut text = format!("  {label}  {}", class_label(&failed_seed.class, death.as_ref()));
         if ![BUILT_IN_CHECK, "-"].contains(&failed_seed.check.as_str()) {
             text += &format!("  {}", failed_seed.check);
         }
         text += &format!("  {}\n", self.rerun_command(failed_seed));
-        let shown_reason = failed_seed.rerun_shows_violation().then_some(reason);
-        if let Some(reason) = failed_seed.unreplayable_reason.as_ref().or(shown_reason) {
-            let reason = describe(reason, death.as_ref());
-            text +=
-                &wrap_first_line(&HostLabels::of(&self.scenario).label_subject(&reason), 8, 120);
+        if failed_seed.unreplayable_reason.is_some() || failed_seed.rerun_shows_violation() {
+            text += &wrap_first_line(&super::reason::describe(example, &self.scenario), 8, 120);
         }
+        text
+    }
+
+    fn render_kind(&self, label: &str, failures: &FailuresOfKind) -> String {
+        let text = self.render_example(label, self.simplest_example(failures));
         let seeds = &failures.seeds;
         let named: Vec<String> =
             seeds.iter().take(NAMED_SEEDS_MAX).map(|seed| self.tally.search.label(*seed)).collect();

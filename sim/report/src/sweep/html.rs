@@ -125,11 +125,12 @@ impl SweepHtmlReport {
                 all.push(copyable_command(&summary.subcommand_line("shrink", failed)));
             }
         }
-        let row = |FailureExample { failed_seed: failed, at_ns, reason: message, .. }: &FailureExample| {
+        let row = |example: &FailureExample| {
+            let FailureExample { failed_seed: failed, at_ns, .. } = example;
             vec![
                 sortable_number(failed.seed as f64, &summary.tally.search.label(failed.seed)),
                 sortable_number(*at_ns as f64, &format_seconds(*at_ns)),
-                escaped_text(message),
+                escaped_text(&super::reason::describe(example, &summary.scenario)),
                 copyable_command(&summary.rerun_command(failed)),
             ]
         };

@@ -96,7 +96,7 @@ impl ScenarioSweepReport {
                     .take(LISTED_SEEDS_MAX)
                     .map(|it| tally.search.label(*it))
                     .collect(),
-                reason: group.first_example.reason.clone(),
+                reason: super::reason::describe(&group.first_example, &result.scenario),
                 rerun_command: summary.portable_rerun_command(&group.first_example.failed_seed),
                 is_known,
                 is_excused: tally.is_excused(kind),
@@ -121,7 +121,12 @@ impl ScenarioSweepReport {
                 result.run_spec.overrides.to_shell_arguments()
             ),
             build_origin: result.build_origin.clone(),
-            warnings: Vec::from_iter(result.not_reproduced_warning.clone()),
+            warnings: result
+                .not_reproduced_warning
+                .clone()
+                .into_iter()
+                .chain(summary.describe_early_end())
+                .collect(),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),
             elapsed_seconds: result.elapsed.as_secs_f64(),

@@ -2,18 +2,16 @@
 //! others. Unlike `shrink`, it changes nothing else, so the result describes the run that is reported.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use host::internal::minimise::{Minimised, minimise};
-use seed::history::Trace;
-use seed::internal::FinalLoss;
 use seed::outcome::OutcomeWithEvidence;
-use seed::plan::Plan;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::failed_at;
+use super::fault_free::subject;
+use super::with_only_faults;
 use crate::parallel::{ShouldStopFn, run_until};
+use crate::result::SeedResult;
 use crate::session::Session;
 
 /// The work that all replays together may do, in polls; it takes a few seconds. A limit on work
@@ -22,8 +20,6 @@ const WORK_MAX: u64 = 600_000;
 /// The cost of a syscall, in polls.
 const SYSCALL_WORK: u64 = 8;
 const REPLAYS_MAX: u64 = 60;
-/// The search gives up after this time, in case the nodes compute much more than they poll.
-pub const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);
 /// How much later than the original a replay may fail.
 const SLACK_NS: u64 = 500_000_000;
 
@@ -39,7 +35,15 @@ pub struct NeededFaults {
     pub other_failing_node: Option<String>,
 }
 
-/// Returns `None` if the run did not fail, or is too long to replay. `stop` ends the search early.
+impl NeededFaults {
+    /// The result for a failure that needs no fault.
+    pub(crate) fn none() -> NeededFaults {
+        NeededFaults { indices: Vec::new(), is_minimal: true, other_failing_node: None }
+    }
+}
+
+/// Returns `None` if the run did not fail, or is too long to replay. `stop` ends the search early,
+/// which it must: with other faults, a node may compute for ever.
 pub fn find_needed_faults(
     session: &Session,
     scenario: &Arc<Scenario>,
@@ -51,7 +55,7 @@ pub fn find_needed_faults(
     let violation = outcome.class.and(outcome.violations.first())?;
     let work = outcome.polls + run.syscalls * SYSCALL_WORK;
     let mut replays = 0..(WORK_MAX / work.max(1)).min(REPLAYS_MAX);
-    let until_ns = failed_at(&run.evidence, violation.at_ns);
+    let until_ns = run.evidence.failed_at(violation.at_ns);
     let is_suspect = |index: &usize| {
         let fault = &outcome.fired[*index];
         !fault.hosts.is_empty() && fault.at <= until_ns
@@ -64,30 +68,23 @@ pub fn find_needed_faults(
     let code_of = |run: &OutcomeWithEvidence| {
         run.evidence.violation_kind.as_ref().map(|it| (it.code.clone(), it.place.clone()))
     };
-    let deadline = Instant::now() + SEARCH_TIME_MAX;
-    // With other faults, a node may compute for ever.
-    let is_over = || Instant::now() >= deadline || stop();
+    let original = SeedResult::of(run);
     let mut other_failing_node = None;
     let mut fails_with = |indices: &[usize]| {
         replays.next()?;
         let exact = indices.iter().rev().map(|index| outcome.fired[*index].clone()).collect();
-        let mut plan =
-            Plan { drawn: Vec::new(), exact, ..options.plan.clone().unwrap_or_default() };
-        options.plan.as_ref().and_then(FinalLoss::of_plan).unwrap_or_default().record_in(&mut plan);
         let options = Options {
-            plan: Some(plan),
-            trace: Trace::Off,
-            window: 0..0,
             until: (!run.evidence.is_complete && !indices.is_empty())
                 .then_some(outcome.virtual_ns + SLACK_NS),
-            ..options.clone()
+            ..with_only_faults(options, exact)
         };
-        let replay = run_until(scenario, session.registry, &options, &is_over).ok()??;
+        let replay = run_until(scenario, session.registry, &options, stop).ok()??;
         let is_alike = replay.outcome.class == outcome.class
             && code_of(&replay) == code_of(run)
             && replay.outcome.violations.first().is_some_and(|it| it.check == violation.check);
         // On another node, the failure may have a cause that this run lacks.
-        let is_same = is_alike && subject(&replay) == subject(run);
+        let replay = SeedResult::of(&replay);
+        let is_same = is_alike && subject(&replay) == subject(&original);
         if indices.is_empty() && is_alike && !is_same {
             other_failing_node = subject(&replay).map(String::from);
         }
@@ -96,11 +93,4 @@ pub fn find_needed_faults(
     let Minimised { items: mut indices, is_minimal } = minimise(&suspects, &mut fails_with);
     indices.reverse();
     Some(NeededFaults { indices, is_minimal, other_failing_node })
-}
-
-/// The node that has died, or else the first that the violation blames.
-fn subject(run: &OutcomeWithEvidence) -> Option<&str> {
-    let blamed = run.outcome.violations.first()?.blamed_hosts();
-    let dead = run.evidence.death.as_ref().map(|death| death.host.as_str());
-    dead.into_iter().chain(blamed).find(|host| host.starts_with('n'))
 }

@@ -41,6 +41,9 @@ pub struct SweepConfig {
     /// The seeds that run however small that budget is, if the caller needs more than a verdict does.
     #[doc(hidden)]
     pub budget_seeds_min: u64,
+    /// Whether to end if the first seed fails, and does so without faults too.
+    #[doc(hidden)]
+    pub ends_if_no_fault_is_needed: bool,
     /// How seeds are run.
     pub worker_config: WorkerConfig,
     /// Where results are stored.

@@ -47,6 +47,9 @@ pub struct SweepResult {
     /// How its metrics compare with those of an earlier sweep, if that was asked for.
     #[doc(hidden)]
     pub baseline: Option<BaselineComparison>,
+    /// Whether it has ended with its first seed, because that also fails without faults.
+    #[doc(hidden)]
+    pub has_ended_without_faults: bool,
     /// The exit code of an interrupt or error that ended the sweep early.
     pub abort_exit_code: Option<i32>,
     /// The wall time of this invocation.
@@ -109,6 +112,7 @@ impl SweepResult {
             build_mismatch: None,
             not_reproduced_warning: None,
             baseline: None,
+            has_ended_without_faults: false,
             abort_exit_code: None,
             elapsed: Duration::ZERO,
             results_path: PathBuf::new(),

@@ -1,7 +1,7 @@
 //! The determinism check of a sweep. Every failing seed, and one in twenty of the others, is run a
 //! second time: in another worker, after other seeds and in a perturbed environment. Both runs must
 //! produce the same result, including the digest. The selection depends only on the seed, so a
-//! resumed sweep selects the same seeds.
+//! resumed sweep selects the same seeds. A search leaves out some failures; see `repeated_failures`.
 //!
 //! If the runs differ, neither can be trusted and the verdict is `flaky`. The result's `again`
 //! field records `same` or `differs`.
@@ -22,7 +22,8 @@ pub fn needs_rerun(run: &SeedResult) -> bool {
     run.has_run() && (run.verdict == Verdict::Fail || is_sampled_for_rerun(run.seed))
 }
 
-fn is_sampled_for_rerun(seed: u64) -> bool {
+/// Returns whether the seed is run a second time whatever its verdict.
+pub fn is_sampled_for_rerun(seed: u64) -> bool {
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(format!("again {seed}").as_bytes()));
     u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(RERUN_ONE_IN))

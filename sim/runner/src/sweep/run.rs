@@ -13,6 +13,7 @@ use seed::scenario::Scenario;
 use super::budget;
 use super::config::{ResultsDirectory, ResumeMode, SweepConfig};
 use super::directory::{self, OpenedSweepDirectory};
+use super::early_end;
 use super::envelope::SweepManifest;
 use super::other_build::BuildMismatch;
 use super::outcome::SweepResult;
@@ -148,6 +149,9 @@ impl<'a> Sweep<'a> {
             session.emit_diagnostic(&other.format_note(&dir, &scenario.name));
         } else {
             self.forget_worker_deaths(&path, &mut result_lines_by_seed);
+        }
+        if config.ends_if_no_fault_is_needed && build_mismatch.is_none() {
+            early_end::forget_failed_first_seed(seeds, &mut result_lines_by_seed);
         }
         self.print_resume_note(&path, &result_lines_by_seed);
         if let Some(note) = program_files.format_replay_note().filter(|_| build_mismatch.is_none())
@@ -347,19 +351,31 @@ impl LockedSweep<'_> {
         } else if config.apply_ci_time_limit {
             tasks.deadline = Some(Instant::now() + Duration::from_secs(ci.seconds));
         }
-        let runner =
+        let mut runner =
             SeedRunner::new(session, loaded_spec, tasks).with_program_files(self.program_files);
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         let directory = self.sweep.directory();
         let has_costs = seed::internal::charges_computation(&loaded_spec.scenario);
+        let announce = |run: &SeedResult| {
+            // Its command names the file of its costs. An error recurs when the result is stored.
+            let prepare = || _ = has_costs.then(|| store_costs(&directory, &mut run.clone()));
+            lock_ignoring_poison(&self.state).announce(run, prepare);
+        };
+        runner.on_failure = &announce;
         let mut record = |mut result: SeedResult| {
             // First, so that no stored failure lacks its costs.
             if has_costs {
                 store_costs(&directory, &mut result)?;
             }
+            let is_last = config.ends_if_no_fault_is_needed
+                && early_end::is_due(session, loaded_spec, &self.sweep.seeds, &result, stop);
             let mut state = lock_ignoring_poison(&self.state);
-            state.record_result(&result)?;
+            if is_last {
+                state.end_without_faults(&result)?
+            } else {
+                state.record_result(&result)?
+            }
             is_over.store(state.rejects_results(), Ordering::SeqCst);
             Ok(())
         };

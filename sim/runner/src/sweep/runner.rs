@@ -105,6 +105,8 @@ pub(super) struct SeedRunner<'a> {
     peak_usage: Mutex<PeakUsage>,
     /// `None` if the results are not stored, or depend on no external program.
     program_files: Option<Mutex<ProgramFiles>>,
+    /// Called on a worker's thread as soon as a run fails, before any second run.
+    pub on_failure: &'a (dyn Fn(&SeedResult) + Sync),
 }
 
 impl<'a> SeedRunner<'a> {
@@ -119,6 +121,7 @@ impl<'a> SeedRunner<'a> {
             tasks,
             peak_usage: Mutex::default(),
             program_files: None,
+            on_failure: &|_| {},
         }
     }
 
@@ -209,17 +212,22 @@ impl<'a> SeedRunner<'a> {
         {
             let _ = messages.send(WorkerMessage::Fatal(error));
         }
-        let result = match &task.first_run {
-            Some((first, _)) => rerun::combine_with_rerun_result(SeedResult::clone(first), &run),
-            None if rerun::needs_rerun(&run) => {
-                return self.tasks.on_first_result(&run, Some(worker));
+        let finished = match &task.first_run {
+            Some((first, _)) => {
+                let result = rerun::combine_with_rerun_result(SeedResult::clone(first), &run);
+                if result.verdict != first.verdict {
+                    (self.on_failure)(&result);
+                }
+                self.tasks.on_second_result(result)
             }
             None => {
-                self.tasks.on_first_result(&run, None);
-                run
+                if run.verdict == Verdict::Fail {
+                    (self.on_failure)(&run);
+                }
+                self.tasks.on_first_result(run, worker)
             }
         };
-        let _ = messages.send(WorkerMessage::Result(result));
+        finished.into_iter().for_each(|result| _ = messages.send(WorkerMessage::Result(result)));
     }
 }
 

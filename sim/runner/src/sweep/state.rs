@@ -7,6 +7,7 @@ use std::time::Instant;
 use seed::evidence::TestMistakeKind;
 use seed::outcome::exit;
 
+use super::announcements::Announcements;
 use super::budget;
 use super::directory::parse_seed_result;
 use super::outcome::SweepResult;
@@ -35,6 +36,20 @@ pub enum SweepEvent<'a> {
         /// The number of seeds that have failed so far.
         failed: u64,
     },
+    /// A run has just failed in a way that no other has. Its second run may still make it `flaky`.
+    #[doc(hidden)]
+    FirstOfKind(Announcement<'a>),
+}
+
+/// The result of a sweep of only the failed run.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Announcement<'a>(pub &'a SweepResult);
+
+impl std::fmt::Debug for Announcement<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.tally.listed_failures.fmt(formatter)
+    }
 }
 
 pub type SweepObserver = Box<dyn FnMut(SweepEvent<'_>) + Send>;
@@ -60,6 +75,7 @@ pub struct SweepState {
     /// Whether the result has been taken. Later seeds are dropped.
     is_closed: bool,
     observer: SweepObserver,
+    announcements: Announcements,
 }
 
 impl SweepState {
@@ -71,6 +87,7 @@ impl SweepState {
     ) -> SweepState {
         SweepState {
             next_seed_to_tally: result.requested_seeds.range.start,
+            announcements: Announcements::new(result.clone()),
             result,
             seed_list_provenance,
             results_file,
@@ -91,7 +108,30 @@ impl SweepState {
 
     /// Whether further results would be dropped.
     pub fn rejects_results(&self) -> bool {
-        self.is_misconfigured || self.is_closed
+        self.is_misconfigured || self.result.has_ended_without_faults || self.is_closed
+    }
+
+    /// Tells the observer of a failure that is the first of its kind, after calling `prepare`.
+    pub fn announce(&mut self, run: &SeedResult, prepare: impl FnOnce()) {
+        if !self.rejects_results()
+            && let Some(result) = self.announcements.take_if_new(run)
+        {
+            prepare();
+            (self.observer)(SweepEvent::FirstOfKind(Announcement(&result)));
+        }
+    }
+
+    /// Ends the sweep with its first seed, which also fails without faults. The results of other seeds
+    /// are dropped, because which of them have finished depends on the workers.
+    pub fn end_without_faults(&mut self, first: &SeedResult) -> Result<(), Error> {
+        if self.rejects_results() {
+            return Ok(());
+        }
+        self.results_file.clear()?;
+        self.out_of_order_results.clear();
+        self.record_result(first)?;
+        self.result.has_ended_without_faults = true;
+        Ok(())
     }
 
     /// Records the result of a seed that has just finished.
@@ -163,9 +203,10 @@ impl SweepState {
         }
         self.tally_seeds_below(u64::MAX)?;
         let tally = Arc::make_mut(&mut self.result.tally);
+        let has_ended_early = self.is_misconfigured || self.result.has_ended_without_faults;
         tally.ran_out_of_time =
-            !self.is_misconfigured && tally.seed_count < self.result.requested_seeds.count();
-        tally.is_biased_sample |= self.is_misconfigured;
+            !has_ended_early && tally.seed_count < self.result.requested_seeds.count();
+        tally.is_biased_sample |= has_ended_early;
         self.results_file.compact()?;
         self.is_complete = true;
         Ok(())

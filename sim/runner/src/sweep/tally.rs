@@ -18,7 +18,7 @@ mod notes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::unit::Ratio;
-use seed::evidence::{NoteKind, ViolationKind};
+use seed::evidence::{FirstFailure, NoteKind, ViolationKind};
 use seed::internal::{Death, printed_pattern_in};
 use seed::outcome::{FailureClass, Verdict, exit};
 use seed::scenario::Scenario;
@@ -118,6 +118,9 @@ pub struct FailureExample {
     /// How a process died, if that is the failure.
     #[doc(hidden)]
     pub death: Option<Death>,
+    /// What went wrong before the violation.
+    #[doc(hidden)]
+    pub first_failure: Option<FirstFailure>,
 }
 
 /// The seeds whose failures have the same [`FailureKindKey`].

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::repeated_failures::{Decision, RepeatedFailures};
+use super::rerun::{is_sampled_for_rerun, needs_rerun};
 use super::schedule::{ScheduledRun, SeedSchedule};
 use super::spec::SeedRequest;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
@@ -26,6 +28,8 @@ struct Schedules {
     /// In a search it has no seeds, so it hands out second runs immediately.
     seeds: SeedSchedule<Box<SeedResult>>,
     search: Option<SearchSchedule>,
+    /// Only a search uses it. The shards of an ordinary sweep must store what a single sweep would.
+    failures: RepeatedFailures,
     /// The number of first runs that may still start regardless of the deadline.
     guaranteed_runs: u64,
 }
@@ -50,6 +54,7 @@ impl TaskQueue {
         let schedules = Mutex::new(Schedules {
             seeds: SeedSchedule::new(seeds, done),
             search: None,
+            failures: RepeatedFailures::default(),
             guaranteed_runs: 0,
         });
         TaskQueue { schedules, has_new_result: Condvar::new(), listed_aims, deadline: None }
@@ -57,7 +62,10 @@ impl TaskQueue {
 
     pub fn of_search(search: SearchSchedule) -> TaskQueue {
         let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
-        lock_ignoring_poison(&queue.schedules).search = Some(search);
+        let mut schedules = lock_ignoring_poison(&queue.schedules);
+        search.stored_fresh_failures().for_each(|run| schedules.failures.on_fresh_result(&run));
+        schedules.search = Some(search);
+        drop(schedules);
         queue
     }
 
@@ -94,7 +102,12 @@ impl TaskQueue {
                 None => {}
             }
             match schedules.search.as_mut().filter(|_| !is_late)?.next() {
-                NextRun::Start(number, aimed) => return first(&mut schedules, number, aimed),
+                NextRun::Start(number, aimed) => {
+                    if schedules.is_fresh_in_search(number) {
+                        schedules.failures.on_fresh_start(number);
+                    }
+                    return first(&mut schedules, number, aimed);
+                }
                 NextRun::Done => break,
                 NextRun::Wait => {
                     let woken = self.has_new_result.wait_timeout(schedules, STOP_POLL_INTERVAL);
@@ -105,15 +118,53 @@ impl TaskQueue {
         None
     }
 
-    /// Takes the result of a first run. With `rerun_after`, the id of its worker, it schedules a second.
-    pub fn on_first_result(&self, result: &SeedResult, rerun_after: Option<u64>) {
+    /// Takes the result of a first run on `worker`, and may schedule a second. Returns the results that
+    /// have become final.
+    pub fn on_first_result(&self, result: SeedResult, worker: u64) -> Vec<SeedResult> {
         let mut schedules = lock_ignoring_poison(&self.schedules);
-        if let Some(worker) = rerun_after {
-            schedules.seeds.schedule_rerun(result.seed, Box::new(result.clone()), worker);
+        schedules.search.iter_mut().for_each(|search| search.on_result(&result));
+        self.has_new_result.notify_all();
+        if !needs_rerun(&result) {
+            return schedules.settle(Some(result));
         }
-        if let Some(search) = &mut schedules.search {
-            search.on_result(result);
-            self.has_new_result.notify_all();
+        if schedules.search.is_some() && !is_sampled_for_rerun(result.seed) {
+            schedules.failures.hold(result, worker);
+        } else {
+            schedules.seeds.schedule_rerun(result.seed, Box::new(result), worker);
+        }
+        schedules.settle(None)
+    }
+
+    /// Takes the combined result of both runs of a seed. Returns the results that have become final.
+    pub fn on_second_result(&self, result: SeedResult) -> Vec<SeedResult> {
+        let mut schedules = lock_ignoring_poison(&self.schedules);
+        self.has_new_result.notify_all();
+        schedules.settle(Some(result))
+    }
+}
+
+impl Schedules {
+    fn is_fresh_in_search(&self, number: u64) -> bool {
+        self.search.as_ref().is_some_and(|search| search.is_fresh(number))
+    }
+
+    /// Returns the `finished` result, and those of the held failures that now need no second run.
+    fn settle(&mut self, mut finished: Option<SeedResult>) -> Vec<SeedResult> {
+        let mut results = Vec::new();
+        loop {
+            if let Some(result) = finished.take() {
+                if self.is_fresh_in_search(result.seed) {
+                    self.failures.on_fresh_result(&result);
+                }
+                results.push(result);
+            }
+            match self.failures.next_decision() {
+                Some(Decision::Final(result)) => finished = Some(result),
+                Some(Decision::Rerun(result, worker)) => {
+                    self.seeds.schedule_rerun(result.seed, Box::new(result), worker);
+                }
+                None => return results,
+            }
         }
     }
 }

@@ -1,21 +1,20 @@
 //! Reports one run of a test: its explanation, its files, and its smallest failing plan.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use events::ProgramEvent;
 use host::NoteKind;
 use host::text::shell_quote;
 use report::run::files::RunOutputFiles;
-use report::run::text::{Diagnosis, DigestVisibility, MetricFilter, RunReport};
+use report::run::text::{DigestVisibility, MetricFilter, RunReport};
 use runner::changes::RunOverrides;
-use runner::diagnosis::{replay_with_longer_settle, replay_without_final_fault};
 use runner::error::Error;
+use runner::explanation::{Explainer, ExplanationBudget};
 use runner::files::write_atomically;
 use runner::internal::{run_seed_attached, run_seed_with_evidence};
-use runner::investigation::find_needed_faults;
-use runner::loss_cause::add_power_loss_note;
+use runner::loss_cause::add_power_loss_note_until;
 use runner::replay::save_shrunk_plan;
 use runner::search::AimedRun;
 use runner::seeds::parse_seed;
@@ -41,7 +40,9 @@ const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `stat
 /// The shrinker gets the time of this many runs of the seed, within limits.
 const SHRINK_RUNS: u32 = 300;
 const SHRINK_TIME_MIN: Duration = Duration::from_secs(10);
-const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
+const SHRINK_TIME_MAX: Duration = Duration::from_secs(40);
+/// The time for shrinking and all other replays together.
+const EXPLANATION_TIME: Duration = Duration::from_secs(60);
 
 /// The text to print if the test has passed, or else its panic message.
 pub(super) type TestResult = Result<String, String>;
@@ -54,6 +55,8 @@ pub(super) struct Test {
     pub test_name: Option<String>,
     /// Where its files go.
     pub directory: PathBuf,
+    /// It starts when the test's failure is announced.
+    pub budget: OnceLock<ExplanationBudget>,
 }
 
 /// One run, and how the user asks for it.
@@ -74,6 +77,34 @@ impl Test {
             self.shrink(&mut run).unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
         let report = self.report(&run)?;
         Ok(report.map_err(|report| report + &shrunk))
+    }
+
+    /// Prints that `seed` fails. The harness shows the report only when the test ends.
+    pub fn announce_seed(&self, seed: &str, failure: &str) {
+        self.announce(&self.command(SEED_VARIABLE, seed), failure);
+    }
+
+    /// Prints the failure unless that has been done, and returns the budget for explaining it.
+    fn announce(&self, command: &str, failure: &str) -> ExplanationBudget {
+        *self.budget.get_or_init(|| {
+            let budget = ExplanationBudget::start(EXPLANATION_TIME, Duration::ZERO);
+            // The harness does not capture this thread.
+            eprint!(
+                "\n{} fails: {}\n  replay it with {command}\n  its report follows in up to {} s\n",
+                self.name,
+                failure.lines().next().unwrap_or_default(),
+                budget.total().as_secs()
+            );
+            budget
+        })
+    }
+
+    /// Returns the budget for explaining `outcome`, after announcing it if it is a failure.
+    fn budget_for(&self, run: &Run, outcome: &Outcome) -> ExplanationBudget {
+        match outcome.class.and(outcome.violations.first()) {
+            Some(violation) => self.announce(&run.command, &violation.text),
+            None => ExplanationBudget::start(EXPLANATION_TIME, Duration::ZERO),
+        }
     }
 
     /// Runs a seed without reporting it.
@@ -180,11 +211,19 @@ impl Test {
         // The first run may initialise statics of libraries, and so differ from the later ones.
         self.execute(run)?;
         let mut plain = self.execute(run)?;
-        if let Some(note) = &run.loss_in_smallest_plan {
-            plain.evidence.notes.push(note.clone());
-        } else {
-            add_power_loss_note(&self.session, scenario, options, &mut plain)?;
-        }
+        let budget = self.budget_for(run, &plain.outcome);
+        plain.evidence.notes.extend(run.loss_in_smallest_plan.clone());
+        let explainer = Explainer {
+            session: &self.session,
+            name: &self.name,
+            overrides: &run.overrides,
+            scenario,
+            options,
+            finds_power_loss: run.loss_in_smallest_plan.is_none(),
+            finds_faults: true,
+            traces_in_detail: false,
+        };
+        let findings = explainer.explain(&mut plain, budget)?;
 
         std::fs::create_dir_all(&self.directory).map_err(|it| Error::io(&self.directory, &it))?;
         let path = self.directory.join(format!("{}-{}.html", self.name, options.seed));
@@ -195,14 +234,12 @@ impl Test {
             run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
         files.finish(&mut shown)?;
         shown.evidence.notes.clone_from(&plain.evidence.notes);
-        let needed_faults = find_needed_faults(&self.session, scenario, options, &plain, &|| false);
         let series = shown.series.to_series();
         let report = RunReport {
-            needed_faults: needed_faults.as_ref(),
+            findings: &findings,
             evidence: &shown.evidence,
             series: Some(&series),
             breakdown: shown.breakdown.as_ref(),
-            diagnosis: self.diagnose(run, &plain)?,
             digest_visibility: DigestVisibility::Masked,
             metric_filter: MetricFilter::Listed,
             test_command: Some(command),
@@ -219,25 +256,9 @@ impl Test {
         Ok(if plain.outcome.exit_code() == exit::OK { Ok(text) } else { Err(text) })
     }
 
-    fn diagnose(
-        &self,
-        run: &Run,
-        failed: &OutcomeWithEvidence,
-    ) -> Result<Option<Diagnosis>, Error> {
-        let Test { session, name, .. } = self;
-        let replay =
-            &|scenario: &_, options: &_| run_seed_with_evidence(session, scenario, options, "");
-        if let Some(it) = replay_with_longer_settle(session, name, &run.overrides, failed, replay)?
-        {
-            return Ok(Some(Diagnosis::Timeout(it)));
-        }
-        let diagnosis = replay_without_final_fault(session, name, &run.overrides, failed, replay)?;
-        Ok(diagnosis.map(Diagnosis::FinalFault))
-    }
-
     /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
     fn shrink(&self, run: &mut Run) -> Result<String, Error> {
-        let Run { scenario, options, .. } = run;
+        let Run { scenario, options, .. } = &*run;
         let started_at = Instant::now();
         let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
         let can_shrink =
@@ -246,9 +267,11 @@ impl Test {
             return Ok(String::new());
         };
         let time = (SHRINK_RUNS * started_at.elapsed()).clamp(SHRINK_TIME_MIN, SHRINK_TIME_MAX);
+        let overall = self.budget_for(run, &outcome);
+        let stop = &|| overall.is_spent();
         let budget = ShrinkBudget::new(time, runner::parallel::jobs_or_cpu_count(None));
         let shrinker = Shrinker::new(&self.session, scenario, options, &outcome, failure)?;
-        let result = shrinker.run(budget, &|| false, &mut |_| {});
+        let result = shrinker.run(budget, stop, &mut |_| {});
         // The plan has the aimed faults, so it needs no overrides.
         let directory = &self.directory;
         let saved =
@@ -260,7 +283,13 @@ impl Test {
         }
         text += &report::shrink::render_plan(&result, &smallest.command);
         let mut replay = self.execute(&smallest)?;
-        add_power_loss_note(&self.session, &smallest.scenario, &smallest.options, &mut replay)?;
+        add_power_loss_note_until(
+            &self.session,
+            &smallest.scenario,
+            &smallest.options,
+            &mut replay,
+            stop,
+        )?;
         if let Some(note) = replay.evidence.notes.iter().find(|it| it.kind == NoteKind::PowerLoss) {
             let text = format!(
                 "in the smallest plan, below, there is a power loss on {}, and {}",

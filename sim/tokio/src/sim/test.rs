@@ -41,7 +41,8 @@ pub(super) fn run(spec: Spec) -> TestResult {
     session.library = Library::builtin(registry);
     let session = session.with_built_scenario(&name, scenario);
     session.load_scenario(&name, &[]).map_err(|error| without_file_names(&error.message))?;
-    let test = Test { session, name, test_name, directory: output_directory() };
+    let test =
+        Test { session, name, test_name, directory: output_directory(), budget: OnceLock::new() };
     runner::hash::identify_executable_by_metadata();
 
     let (sender, result) = mpsc::channel();
@@ -176,6 +177,7 @@ impl FirstRun {
 }
 
 fn explain(test: &Test, seed: &str, first: &FirstRun) -> Result<TestResult, Error> {
+    first.failure.iter().for_each(|failure| test.announce_seed(seed, failure));
     if let Some(text) = nondeterminism(test, seed, first)? {
         return Ok(Err(text));
     }

@@ -2,25 +2,14 @@
 
 use host::unit::show_duration;
 use kernel::check::FinalFault;
-use kernel::diagnosis::{FinalFaultDiagnosis, TimeoutDiagnosis};
+use kernel::diagnosis::{Diagnosis, FinalFaultDiagnosis, TimeoutDiagnosis};
 use kernel::outcome::Verdict;
 
-/// The result of such a replay.
-#[derive(Clone, Debug)]
-pub enum Diagnosis {
-    /// The replay had no final fault.
-    FinalFault(FinalFaultDiagnosis),
-    /// The replay had a longer `settle`.
-    Timeout(TimeoutDiagnosis),
-}
-
-impl Diagnosis {
-    /// `is_test` writes the setting as a call of the test API instead of a flag.
-    pub(super) fn describe(&self, is_test: bool) -> String {
-        match self {
-            Diagnosis::FinalFault(diagnosis) => describe_final_fault_rerun(diagnosis, is_test),
-            Diagnosis::Timeout(diagnosis) => describe_longer_rerun(diagnosis, is_test),
-        }
+/// `is_test` writes the setting as a call of the test API instead of a flag.
+pub(super) fn describe(diagnosis: &Diagnosis, is_test: bool) -> String {
+    match diagnosis {
+        Diagnosis::FinalFault(diagnosis) => describe_final_fault_rerun(diagnosis, is_test),
+        Diagnosis::Timeout(diagnosis) => describe_longer_rerun(diagnosis, is_test),
     }
 }
 

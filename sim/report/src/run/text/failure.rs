@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use host::EventWeight;
 use host::unit::show_millis;
 use kernel::evidence::{NoteKind, RunNote};
-use kernel::investigation::{DisturbedMessage, MessageFate, failed_at};
+use kernel::investigation::{DisturbedMessage, MessageFate};
 use kernel::outcome::{FailureClass, RunTraceLine, Violation};
 
-use super::{RunReport, evidence, notes, output};
+use super::{RunReport, diagnosis, evidence, notes, output};
 use crate::run::labels::HostLabels;
 use crate::run::relevance::{self, CAUSAL_MESSAGE, LOST_MESSAGE, Query};
 use crate::run::timeline::{self, TIMELINE_LINES_MAX, TimelineSelection};
-use crate::table::render_table;
+use crate::table::{render_table, wrap_text};
 use crate::text::truncate_with_ellipsis;
 
 /// The timeline gets the lines of the screen that the other parts leave.
@@ -27,16 +27,18 @@ const LISTED_FAULTS_MAX: usize = 5;
 const LATEST_FAULT_COUNT: usize = 3;
 
 impl RunReport<'_> {
+    /// Renders what follows the opening.
     pub(super) fn render_failure(&self, violation: &Violation, notes: &[&RunNote]) -> String {
         let labels = HostLabels::of(self.scenario);
-        let mut parts = vec![self.render_header(), self.render_violation(violation)];
-        parts.extend(notes::render_power_losses(notes));
+        let opening = self.render_opening();
+        let mut parts = Vec::from_iter(self.render_diagnosis(&labels));
+        parts.extend(notes::render_power_losses(notes, &labels));
         parts.extend(self.render_needed_faults(violation));
         let crashes =
             if self.with_trace { notes.to_vec() } else { Vec::from_iter(self.decisive_crash()) };
-        parts.extend(notes::render_crashes(&crashes, self.with_trace));
+        parts.extend(notes::render_crashes(&crashes, &labels, self.with_trace));
         parts.extend(notes::render_blocked_threads(notes, &labels, self.with_trace));
-        parts.extend(notes::render_remarks(notes));
+        parts.extend(notes::render_remarks(notes, &labels));
         parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
         let timeline_position = parts.len();
         let quoted = output::select_last_output(
@@ -55,13 +57,13 @@ impl RunReport<'_> {
             parts.extend(self.render_fault_plan(usize::MAX));
             parts.extend(self.render_metrics_table(usize::MAX));
         } else {
-            let context = parts.concat();
+            let context = opening.clone() + &parts.concat();
             let suspects =
                 notes.iter().copied().filter(|note| notes::may_explain(note, violation, &context));
             parts.extend(notes::render_refusals(&suspects.collect::<Vec<_>>()));
         }
-        parts.push(self.render_footer());
-        let used_lines = parts.join("\n").lines().count() + TIMELINE_FRAME_LINES;
+        parts.push(self.render_drawn_settings().unwrap_or_default() + &self.render_footer());
+        let used_lines = (opening + &parts.join("\n")).lines().count() + TIMELINE_FRAME_LINES;
         let free_lines =
             if self.with_trace { usize::MAX } else { SCREEN_LINES.saturating_sub(used_lines) };
         let max_lines = free_lines.clamp(TIMELINE_LINES_MIN, TIMELINE_LINES_MAX);
@@ -74,7 +76,24 @@ impl RunReport<'_> {
                 timeline::render_labelled_timeline(&events, &selection, &labels, self.colour_mode);
             parts.insert(timeline_position, text);
         }
+        parts.retain(|part| !part.is_empty());
         parts.join("\n")
+    }
+
+    /// Renders the result of the replay with one setting changed, and whether the replays ran out of time.
+    fn render_diagnosis(&self, labels: &HostLabels) -> Option<String> {
+        let describe = |it| diagnosis::describe(it, self.test_command.is_some());
+        let diagnosis = self.findings.diagnosis.iter().map(describe);
+        let cut_short = self.findings.spent_budget.map(|budget| {
+            format!(
+                "The replays that explain the failure were stopped after {} s.",
+                budget.as_secs()
+            )
+        });
+        let sentences = diagnosis.chain(cut_short);
+        let text: String =
+            sentences.map(|it| wrap_text(&labels.label_sentence(&it), 2, 100)).collect();
+        (!text.is_empty()).then_some(text)
     }
 
     /// The last crash on a host that the violation blames, or else on any host.
@@ -92,7 +111,11 @@ impl RunReport<'_> {
         quoted: BTreeSet<usize>,
         max_lines: usize,
     ) -> (Vec<RunTraceLine>, TimelineSelection) {
-        let detailed = self.detailed_trace.map(|it| with_messages(&it.lines, &it.chain.messages));
+        let detailed = self
+            .findings
+            .detailed_trace
+            .as_ref()
+            .map(|it| with_messages(&it.lines, &it.chain.messages));
         let trace = detailed.as_ref().unwrap_or(&self.outcome.trace);
         let losses = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::PowerLoss);
         let power_losses: Vec<_> = losses.map(|note| note.at_ns).collect();
@@ -101,13 +124,15 @@ impl RunReport<'_> {
             violation,
             invariant: self.invariant_of(violation).unwrap_or_default(),
             is_liveness: self.outcome.class == Some(FailureClass::Liveness),
-            failed_at: failed_at(self.evidence, violation.at_ns),
+            failed_at: self.evidence.failed_at(violation.at_ns),
             operations: &self.evidence.violation_operations,
             needed_faults: self
+                .findings
                 .needed_faults
+                .as_ref()
                 .map(|it| it.indices.iter().map(|index| &fired[*index]).collect()),
             power_losses,
-            chain: self.detailed_trace.map(|it| &it.chain),
+            chain: self.findings.detailed_trace.as_ref().map(|it| &it.chain),
             quoted: if detailed.is_some() { BTreeSet::new() } else { quoted },
         };
         let TimelineSelection { event_indexes, highlighted } =
@@ -124,14 +149,19 @@ impl RunReport<'_> {
     }
 
     fn render_needed_faults(&self, violation: &Violation) -> Option<String> {
-        let until = failed_at(self.evidence, violation.at_ns);
+        if self.findings.fails_without_faults {
+            return Some(
+                "  faults: none is needed; the seed also fails without any fault\n".into(),
+            );
+        }
+        let until = self.evidence.failed_at(violation.at_ns);
         let fired = &self.outcome.fired;
         let earlier: Vec<usize> = (0..fired.len())
             .filter(|at| !fired[*at].hosts.is_empty() && fired[*at].at <= until)
             .collect();
-        let needed = self.needed_faults.map_or(&earlier, |it| &it.indices);
-        let is_minimal = self.needed_faults.is_some_and(|it| it.is_minimal);
-        let is_explained = self.needed_faults.is_none()
+        let needed = self.findings.needed_faults.as_ref().map_or(&earlier, |it| &it.indices);
+        let is_minimal = self.findings.needed_faults.as_ref().is_some_and(|it| it.is_minimal);
+        let is_explained = self.findings.needed_faults.as_ref().is_none()
             && self.evidence.notes.iter().any(|note| note.kind == NoteKind::PowerLoss);
         let total = earlier.len();
         let sentence = match needed.len() {
@@ -153,7 +183,9 @@ impl RunReport<'_> {
             }
             _ => format!("{total} had fired; shrinking finds those that matter"),
         };
-        let other = self.needed_faults.and_then(|it| it.other_failing_node.as_ref());
+        let other =
+            self.findings.needed_faults.as_ref().and_then(|it| it.other_failing_node.as_ref());
+        let other = other.map(|node| HostLabels::of(self.scenario).label(node));
         let other =
             other.map_or(String::new(), |node| format!("; without faults, {node} fails instead"));
         // The search drops the latest faults first, so the last that remain are the likeliest cause.

@@ -22,8 +22,10 @@ impl RunReport<'_> {
                 if sometimes.iter().any(|it| it.contains('"')) { "\n             " } else { ", " };
             text.push_str(&format!("  sometimes  {}\n", sometimes.join(separator)));
         }
-        if let Some(command) = self.test_command {
-            return format!("{text}  rerun      {command}\n");
+        // A failure's report has that command in its opening.
+        let rerun = if o.class.is_some() { String::new() } else { self.render_rerun_command() };
+        if self.test_command.is_some() {
+            return text + &rerun;
         }
         let digest = &o.digest[..12.min(o.digest.len())];
         let is_stored = self.digest_visibility == DigestVisibility::Masked;
@@ -47,7 +49,16 @@ impl RunReport<'_> {
                 RunProvenance::current(self.scenario)
             ));
         }
-        text + &self.render_next_commands(is_brief)
+        text + &rerun + &self.render_next_commands()
+    }
+
+    pub(super) fn render_rerun_command(&self) -> String {
+        let level = if self.outcome.class.is_some() && !self.with_trace { "short" } else { "full" };
+        let command = self.test_command.map_or_else(
+            || format!("{} --trace {level}", self.subcommand_line("run")),
+            String::from,
+        );
+        format!("  rerun      {command}\n")
     }
 
     /// Returns the command line that applies the subcommand `verb` to this run.
@@ -57,12 +68,11 @@ impl RunReport<'_> {
         format!("{program} {verb} {scenario} --seed {}{}", self.outcome.seed, self.override_args)
     }
 
-    fn render_next_commands(&self, is_brief: bool) -> String {
+    fn render_next_commands(&self) -> String {
         let command = |label: &str, verb: &str, flags: &str| {
             format!("  {label:<11}{}{flags}\n", self.subcommand_line(verb))
         };
-        let mut text =
-            command("rerun", "run", if is_brief { " --trace short" } else { " --trace full" });
+        let mut text = String::new();
         if self.outcome.class.is_some() {
             text += &command("shrink", "shrink", "");
         } else if self.metric_filter == MetricFilter::OneScreen && self.breakdown.is_none() {

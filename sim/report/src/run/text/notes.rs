@@ -35,11 +35,15 @@ const REFUSAL_ERRORS: [(&str, &str); 11] = [
 const REFUSALS_WIDTH: usize = 84;
 
 /// Renders the crashes with their backtraces, or with the sanitizer's report.
-pub fn render_crashes(notes: &[&RunNote], is_complete: bool) -> Vec<String> {
+pub fn render_crashes(notes: &[&RunNote], labels: &HostLabels, is_complete: bool) -> Vec<String> {
     let render = |note: &&RunNote| {
         let text =
             abridge(&note.text, is_complete).replace('\n', "\n    ").replace("\n    \n", "\n\n");
-        format!("  crash on {} at {}: {text}\n", note.host, format_seconds(note.at_ns))
+        format!(
+            "  crash on {} at {}: {text}\n",
+            labels.label(&note.host),
+            format_seconds(note.at_ns)
+        )
     };
     let crashes = notes.iter().filter(|note| note.kind == NoteKind::Crash);
     crashes.take(CRASHES_MAX).map(render).collect()
@@ -83,9 +87,10 @@ pub fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool 
 }
 
 /// Renders what the power losses dropped that made the run fail.
-pub fn render_power_losses(notes: &[&RunNote]) -> Vec<String> {
+pub fn render_power_losses(notes: &[&RunNote], labels: &HostLabels) -> Vec<String> {
     let render = |note: &&RunNote| {
-        let label = format!("power loss on {} at {}", note.host, format_seconds(note.at_ns));
+        let label =
+            format!("power loss on {} at {}", labels.label(&note.host), format_seconds(note.at_ns));
         format_labelled(&label, &note.text)
     };
     notes.iter().filter(|note| note.kind == NoteKind::PowerLoss).map(render).collect()
@@ -98,7 +103,7 @@ pub fn render_blocked_threads(
     is_complete: bool,
 ) -> Option<String> {
     let note = notes.iter().find(|note| note.kind == NoteKind::Blocked)?;
-    let lines: Vec<String> = note.text.lines().map(|line| labels.label_subject(line)).collect();
+    let lines: Vec<String> = note.text.lines().map(|line| labels.label_sentence(line)).collect();
     Some(format_labelled(
         &format!("at {}", format_seconds(note.at_ns)),
         &abridge(&lines.join("\n"), is_complete),
@@ -128,7 +133,7 @@ pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
 }
 
 /// Renders the notes that are one sentence each.
-pub fn render_remarks(notes: &[&RunNote]) -> Option<String> {
+pub fn render_remarks(notes: &[&RunNote], hosts: &HostLabels) -> Option<String> {
     let labels = [
         (NoteKind::Warning, "warning"),
         (NoteKind::Hint, "hint"),
@@ -138,7 +143,7 @@ pub fn render_remarks(notes: &[&RunNote]) -> Option<String> {
     let mut text = String::new();
     for (kind, label) in labels {
         let of_kind = notes.iter().filter(|note| note.kind == kind);
-        text.extend(of_kind.map(|note| format_labelled(label, &note.text)));
+        text.extend(of_kind.map(|note| format_labelled(label, &hosts.label_sentence(&note.text))));
     }
     (!text.is_empty()).then_some(text)
 }

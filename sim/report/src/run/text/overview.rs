@@ -27,10 +27,11 @@ impl RunReport<'_> {
     pub(super) fn render_overview(&self, notes: &[&RunNote]) -> String {
         let is_brief = self.metric_filter == MetricFilter::OneScreen;
         let mut top = vec![self.render_header()];
-        top.extend(notes::render_power_losses(notes));
-        top.extend(notes::render_crashes(notes, true));
-        top.extend(notes::render_blocked_threads(notes, &HostLabels::of(self.scenario), true));
-        top.extend(notes::render_remarks(notes));
+        let labels = HostLabels::of(self.scenario);
+        top.extend(notes::render_power_losses(notes, &labels));
+        top.extend(notes::render_crashes(notes, &labels, true));
+        top.extend(notes::render_blocked_threads(notes, &labels, true));
+        top.extend(notes::render_remarks(notes, &labels));
         top.extend(self.render_symptoms());
         top.extend(evidence::render_involved_ops(self.evidence, true));
         top.extend(self.render_curves());

@@ -59,7 +59,10 @@ impl SweepTally {
             self.listed_failures.push(failed_seed.clone());
         }
         let death = run.death().filter(|_| kind.code != BESIDE_KNOWN_CODE);
-        let example = FailureExample { failed_seed, at_ns, reason, death };
+        let first_failure = run.details.as_ref().and_then(|it| it.first_failure.clone());
+        let first_failure =
+            first_failure.filter(|it| run.verdict == Verdict::Fail && it.at_ns < at_ns);
+        let example = FailureExample { failed_seed, at_ns, reason, death, first_failure };
         let of_check =
             self.failures_by_check.entry((key.class.clone(), key.check.clone())).or_default();
         of_check.seed_count += 1;
