@@ -101,7 +101,7 @@ impl ScenarioSweepReport {
             first_labels: (failures.seeds.iter().take(LISTED_SEEDS_MAX))
                 .map(|it| tally.search.label(*it))
                 .collect(),
-            reason: failures.example.reason.clone(),
+            reason: super::reason::describe(failures.example, &result.scenario),
             cause: describe_cause(failures),
             rerun_command: summary.portable_rerun_command(&failures.example.failed_seed),
             is_known: failures.is_known,
@@ -125,7 +125,12 @@ impl ScenarioSweepReport {
                 result.run_spec.overrides.to_shell_arguments()
             ),
             build_origin: result.build_origin.clone(),
-            warnings: Vec::from_iter(result.not_reproduced_warning.clone()),
+            warnings: result
+                .not_reproduced_warning
+                .clone()
+                .into_iter()
+                .chain(summary.describe_early_end())
+                .collect(),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),
             elapsed_seconds: result.elapsed.as_secs_f64(),

@@ -18,7 +18,6 @@ use seed::plan::{FiredFault, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::investigation::failed_at;
 use crate::replayer::Replayer;
 
 /// With a needed fault, this many continuations must fail, of at most one more.
@@ -112,7 +111,7 @@ impl Examination<'_> {
     fn faults_before_failure(&self) -> Faults {
         let OutcomeWithEvidence { outcome, evidence, .. } = self.failure;
         let reported_at = outcome.violations.first().map_or(outcome.virtual_ns, |it| it.at_ns);
-        let until_ns = failed_at(evidence, reported_at);
+        let until_ns = evidence.failed_at(reported_at);
         Faults {
             planned: outcome.fired.iter().filter(|it| it.at <= until_ns).cloned().collect(),
             last: final_fault_of(self.scenario, self.options.seed),

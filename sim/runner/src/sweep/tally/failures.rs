@@ -32,7 +32,8 @@ const BESIDE_KNOWN_CODE: &str = "beside_known_failure";
 
 impl SweepTally {
     pub(super) fn record_failure(&mut self, run: &SeedResult, exit_code: i32) {
-        let FailureExample { mut failed_seed, mut at_ns, mut reason, death } = example_of(run);
+        let FailureExample { mut failed_seed, mut at_ns, mut reason, death, first_failure } =
+            example_of(run);
         let mut kind = violation_kind(run, &failed_seed, &reason);
         let key_of = |seed: &FailedSeed, kind: &ViolationKind| {
             FailureKindKey::new(&run.scenario, &seed.class, &seed.check, kind)
@@ -61,7 +62,7 @@ impl SweepTally {
             self.listed_failures.push(failed_seed.clone());
         }
         let death = death.filter(|_| kind.code != BESIDE_KNOWN_CODE);
-        let example = FailureExample { failed_seed, at_ns, reason, death };
+        let example = FailureExample { failed_seed, at_ns, reason, death, first_failure };
         let of_check =
             self.failures_by_check.entry((key.class.clone(), key.check.clone())).or_default();
         of_check.seed_count += 1;
@@ -177,11 +178,14 @@ impl SweepTally {
 
 /// A failed run, with the time and the text of its first violation.
 pub(super) fn example_of(run: &SeedResult) -> FailureExample {
+    let at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
+    let first_failure = run.details.as_ref().and_then(|it| it.first_failure.clone());
     FailureExample {
         failed_seed: failed_seed(run),
-        at_ns: run.violations.first().map_or(run.virtual_ns, |first| first.at_ns),
+        at_ns,
         reason: truncate_with_ellipsis(failure_reason(run), EXAMPLE_CHARS_MAX),
         death: run.death(),
+        first_failure: first_failure.filter(|it| run.verdict == Verdict::Fail && it.at_ns < at_ns),
     }
 }
 
