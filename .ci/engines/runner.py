@@ -11,6 +11,8 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import yaml
+
 
 def copy(source, target):
     shutil.copytree(source, target, symlinks=True, dirs_exist_ok=True)
@@ -89,6 +91,8 @@ class Run:
             if self.holds(step, context, job):
                 if "run" in step:
                     is_fine = self.shell(step, context, job)
+                elif "/.github/actions/" in step["uses"]:
+                    is_fine = self.composite(step, context, job)
                 else:
                     outputs = self.action(step["uses"].split("@")[0], self.filled(step.get("with", {}), context, job), job)
                     is_fine = True
@@ -106,6 +110,18 @@ class Run:
         ran = subprocess.run(["bash", "-ec", step["run"]], cwd=job.here, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         job.said[step["name"]], job.codes[step["name"]] = ran.stdout, ran.returncode
         return ran.returncode == 0
+
+    def composite(self, step, context, job):
+        """Plays an action of this repository, as if `uses` named it."""
+        repository, name, ref = re.fullmatch(r"(.*)/\.github/actions/(.*)@(.*)", step["uses"]).groups()
+        path = Path(__file__).resolve().parents[2] / ".github/actions" / name
+        action = yaml.safe_load((path / "action.yml").read_text())
+        inputs = self.filled(step["with"], context, job)
+        assert inputs.keys() <= action["inputs"].keys(), inputs
+        github = self.github | {"action_repository": repository, "action_ref": ref}
+        context = context | {"github": github, "inputs": dict.fromkeys(action["inputs"], "") | inputs}
+        env = {"GITHUB_ACTION_PATH": path, "GITHUB_PATH": folder() / "path", "RUNNER_TEMP": folder()}
+        return all(self.shell(inner | {"env": inner["env"] | env}, context, job) for inner in action["runs"]["steps"])
 
     def action(self, name, inputs, job):
         ref = self.github["ref"]

@@ -1,5 +1,6 @@
-# A sweep as an Indexed Job, for Kubernetes 1.33 or later. It needs an image with `wavetank` and a shell, and a
-# PersistentVolumeClaim `sweeps` on which all pods can write and lock files (ReadWriteMany). Put your own scenario there.
+# A sweep or a storm as an Indexed Job, for Kubernetes 1.33 or later. It needs an image with `wavetank`, bash and the
+# programs under test, and a PersistentVolumeClaim `sweeps` on which all pods can write and lock files (ReadWriteMany).
+# Put job.sh and your own scenario there.
 #
 #   kubectl apply -f kubernetes.yaml
 #   kubectl get job wavetank-sweep --watch                              until it is Complete or Failed
@@ -11,11 +12,17 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: wavetank-sweep
-data:
+data:  # job.sh describes these variables
   SCENARIO: swarm
+  STORM: ""
   SEEDS: 0..10000
+  BUDGET: ""
   SHARDS: "10"  # must equal `completions`
-  OUT: sweep
+  OUT: sweep    # another for each commit
+  KNOWN: ""
+  BASELINE: ""
+  SEARCH: ""
+  REMEMBER: "false"
 ---
 apiVersion: batch/v1
 kind: Job
@@ -44,9 +51,7 @@ spec:
           command:
             - sh
             - -c
-            - |
-              shard=$((JOB_COMPLETION_INDEX + 1))
-              exec wavetank sweep "$SCENARIO" --seeds "$SEEDS" --shard "$shard/$SHARDS" --out "$OUT/$shard" --jobs 4 --memory 1GiB
+            - exec bash job.sh shard $((JOB_COMPLETION_INDEX + 1)) --jobs 4 --memory 1GiB
           envFrom:
             - configMapRef: {name: wavetank-sweep}
           resources:
@@ -77,14 +82,11 @@ spec:
       containers:
         - name: merge
           image: registry.example/wavetank:0.2.0
-          command:
-            - sh
-            - -c
-            - exec wavetank merge $(seq -f "$OUT/%g" "$SHARDS") --out "$OUT/all"
+          command: [bash, job.sh, merge]
           envFrom:
             - configMapRef: {name: wavetank-sweep}
           resources:
-            requests: {cpu: "1", memory: 4Gi}  # 6 kB per seed of `swarm`
+            requests: {cpu: "4", memory: 4Gi}  # 0.4 kB per seed, and replays that find the causes of failures
           workingDir: /sweeps
           volumeMounts:
             - {name: sweeps, mountPath: /sweeps}

@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# A sweep in shards by GNU parallel, and their merge, whose exit code it ends with. Typed again, it finishes what
-# is missing. Arguments go to parallel; other machines need the program and this folder under the same paths.
+# Runs the shards of job.sh under GNU parallel, merges them, and exits with the merge's code. Run it again to finish
+# what is missing. Arguments go to parallel; other machines need the programs and this directory at the same paths.
 #
 #   SCENARIO=mine.toml SEEDS=0..100000 SHARDS=20 ./parallel.sh --sshlogin one,two,three --workdir "$PWD"
+#   STORM='--save db.toml -- redis-server --appendonly yes' BUDGET=10min ./parallel.sh
 set -euo pipefail
-: "${WAVETANK:=wavetank}" "${SCENARIO:=swarm}" "${SEEDS:=0..10000}" "${SHARDS:=10}" "${OUT:=sweep}"
+export SHARDS=${SHARDS:-10} OUT=${OUT:-sweep}
+job=$(realpath "$(dirname "$0")/job.sh")
 
-# A shard takes all cores of its machine, so each gets one at a time. What they found, or left undone, `merge` tells.
 mkdir -p "$OUT"
-seq "$SHARDS" | parallel --jobs 1 --joblog "$OUT/jobs.log" --quote "$@" \
-    "$WAVETANK" sweep "$SCENARIO" --seeds "$SEEDS" --shard "{}/$SHARDS" --out "$OUT/{}" > "$OUT/shards.log" || true
-
-folders=()
-for shard in $(seq "$SHARDS"); do folders+=("$OUT/$shard"); done
-exec "$WAVETANK" merge "${folders[@]}" --out "$OUT/all"
+rm -f "$OUT"/*.done
+# A shard takes all cores of its machine, so each gets one at a time. What they found, or left undone, `merge` tells.
+seq "$SHARDS" | parallel --jobs 1 --joblog "$OUT/jobs.log" --quote \
+    --env WAVETANK,SCENARIO,STORM,BUDGET,SEEDS,SHARDS,FLAGS,OUT,BASELINE,SEARCH,REMEMBER "$@" \
+    "$job" shard {} > "$OUT/shards.log" || true
+exec "$job" merge

@@ -1,35 +1,24 @@
 #!/usr/bin/env bash
-# A sweep as a Slurm array, and a job that merges it once every shard has ended, in whatever way. Type it in a
-# folder that all nodes share; the summary is then in $OUT/merge.log.
+# Submits the shards of job.sh as a Slurm array, and a job that merges them once every shard has ended, in whatever
+# way. Run it in a directory that all nodes share; the summary is then in $OUT/merge.log.
 #
 #   SCENARIO=mine.toml SEEDS=0..1000000 SHARDS=100 ./slurm.sh         all shards
 #   SCENARIO=mine.toml SEEDS=0..1000000 SHARDS=100 ./slurm.sh 7,12    these again: they go on where they were
-#
-#SBATCH --job-name=wavetank
-#SBATCH --time=1:00:00
-#SBATCH --requeue
-#SBATCH --open-mode=append
+#   STORM='--save db.toml -- redis-server --appendonly yes' BUDGET=10min ./slurm.sh
 set -euo pipefail
-export WAVETANK=${WAVETANK:-wavetank} SCENARIO=${SCENARIO:-swarm} SEEDS=${SEEDS:-0..10000}
 export SHARDS=${SHARDS:-10} CORES=${CORES:-4} OUT=${OUT:-sweep}
+job=$(dirname "$0")/job.sh
+shards=${1:-1-$SHARDS}
+submit=(sbatch --parsable --job-name=wavetank --time="${SBATCH_TIMELIMIT:-1:00:00}" --requeue --cpus-per-task="$CORES")
 
-case ${1:-} in
-shard)
-    exec "$WAVETANK" sweep "$SCENARIO" --seeds "$SEEDS" --shard "$SLURM_ARRAY_TASK_ID/$SHARDS" \
-        --out "$OUT/$SLURM_ARRAY_TASK_ID" --jobs "$CORES" --memory 1GiB
-    ;;
-merge)
-    folders=()
-    for shard in $(seq "$SHARDS"); do folders+=("$OUT/$shard"); done
-    exec "$WAVETANK" merge "${folders[@]}" --out "$OUT/all"
-    ;;
-*)
-    mkdir -p "$OUT"
-    array=$(sbatch --parsable --array="${1:-1-$SHARDS}" --cpus-per-task="$CORES" --mem="$((CORES + 1))G" \
-        --output="$OUT/%a.log" "$0" shard)
-    # `merge` holds 6 kB for each seed of `swarm`.
-    merge=$(sbatch --parsable --dependency="afterany:${array%;*}" --mem="${MERGE_MEMORY:-4G}" \
-        --output="$OUT/merge.log" --open-mode=truncate "$0" merge)
-    echo "array ${array%;*} merge ${merge%;*}"
-    ;;
-esac
+mkdir -p "$OUT"
+# A shard that never starts must not count as finished because of an earlier job.
+for range in $(tr , ' ' <<< "${shards%\%*}"); do
+    for shard in $(seq "${range%-*}" "${range#*-}"); do rm -f "$OUT/$shard.done"; done
+done
+array=$("${submit[@]}" --array="$shards" --mem="$((CORES + 1))G" --output="$OUT/%a.log" --open-mode=append \
+    --wrap "exec ${job@Q} shard \$SLURM_ARRAY_TASK_ID --jobs $CORES --memory 1GiB")
+# `merge` holds 0.4 kB per seed, and replays failures to find their causes.
+merge=$("${submit[@]}" --dependency="afterany:${array%;*}" --mem="${MERGE_MEMORY:-4G}" --output="$OUT/merge.log" \
+    --open-mode=truncate --wrap "exec ${job@Q} merge")
+echo "array ${array%;*} merge ${merge%;*}"
