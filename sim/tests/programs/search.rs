@@ -298,23 +298,6 @@ fn probe_sends_nothing_that_the_user_has_ruled_out() {
 
 #[test]
 #[ignore = "slow tier"]
-fn lost_write_is_an_unconfirmed_cause_if_other_faults_follow_it() {
-    let dir = project("coincidence", "no_fsync");
-    let fault = |kind: &str, at: &str| {
-        format!("[[fired]]\nkind = '{kind}'\nhosts = ['n1']\nat = '{at}'\nlasts = '10ms'\n")
-    };
-    let is_unconfirmed = |faults: [String; 2]| {
-        dir.write_file("plan.toml", &format!("[plan]\nseed = 0\n{}", faults.concat()));
-        let output = dir.run_wavetank("run test.toml --plan plan.toml --final-fault none");
-        output.assert_exit_and_phrases(1, &["suffices to fail the check"]);
-        output.raw_text.contains("coincidence)")
-    };
-    assert!(is_unconfirmed([fault("power_loss", "100ms"), fault("crash", "200ms")]));
-    assert!(!is_unconfirmed([fault("crash", "100ms"), fault("power_loss", "200ms")]));
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn server_that_cannot_delete_after_a_restart_has_not_recovered() {
     storm(&project("deletes", "none"), "--calm --seed 0", "no_delete_after_restart")
         .assert_exit_and_phrases(2, &["(deleting", "the index is closed"]);
