@@ -7,7 +7,9 @@ use std::sync::Arc;
 use host::internal::minimise::minimise;
 use seed::Time;
 use seed::history::Trace;
-use seed::internal::{Anchor, Anchors, ReachedSite, RunError, SiteAnchor, SiteKind, with_visits};
+use seed::internal::{
+    Anchor, Anchors, ReachedSite, RunError, SiteAnchor, SiteKind, site_stem, with_visits,
+};
 use seed::outcome::OutcomeWithEvidence;
 use seed::plan::{FiredFault, Plan};
 use seed::registry::Registry;
@@ -37,6 +39,8 @@ const COINCIDENCE_MAX: f64 = 0.3;
 const REQUIRED_COINCIDENCE_MAX: f64 = 0.05;
 /// Log lines and other hosts are less likely than a host's own operations to be what matters.
 const INDIRECT_PENALTY: f64 = 4.0;
+/// The site that the cause names is preferred by this factor.
+const CRITICAL_SITE_BONUS: f64 = 4.0;
 /// Moments that are this close count as the same.
 const RESOLUTION_NS: Time = 20_000;
 
@@ -101,11 +105,13 @@ fn find_anchors(
     let cause = (work_of(run.outcome.polls, run.syscalls) <= EXAMINED_WORK_MAX)
         .then(|| examine(replayer, scenario, &needed_options, &run))
         .transpose()?;
+    let critical_site = cause.as_ref().and_then(|cause| cause.site.as_deref());
+    let anchors_at = |indices: &[usize]| anchors_of(&run, plan, indices, critical_site);
     let mut seen = SeenSites::default();
     seen.add(run.sites.as_deref().unwrap_or_default());
     let work_max = replayer.work() + TRIAL_WORK_MAX;
     let mut try_faults = |indices: &[usize], numbers: Range<u64>, work_max: u64| {
-        let anchors = Anchors { by_fault: anchors_of(&run, plan, indices), ..Anchors::default() };
+        let anchors = Anchors { by_fault: anchors_at(indices), ..Anchors::default() };
         let subject = Subject { scenario, options, plan, anchors: &anchors };
         run_trials(replayer, subject, numbers, work_max, &mut seen, jobs)
     };
@@ -122,7 +128,7 @@ fn find_anchors(
     // Other variations, because the choice of the faults has favoured those.
     let first = if indices.len() < needed.items.len() { SHORTENING_TRIALS } else { 0 };
     let trials = try_faults(indices, first..first + TRIALS_MAX, replayer.work() + TRIAL_WORK_MAX)?;
-    let mut by_fault = anchors_of(&run, plan, indices);
+    let mut by_fault = anchors_at(indices);
     if !trials.confirm_site() {
         by_fault.values_mut().flat_map(|it| &mut it.site).for_each(|it| it.is_required = false);
     }
@@ -195,6 +201,7 @@ fn anchors_of(
     run: &OutcomeWithEvidence,
     plan: &Plan,
     indices: &[usize],
+    critical_site: Option<&str>,
 ) -> BTreeMap<usize, Anchor> {
     let mut anchors = BTreeMap::new();
     let mut previous_at = run.load_began_ns;
@@ -213,7 +220,12 @@ fn anchors_of(
         let sites = run.sites.iter().flatten();
         let candidates =
             sites.filter_map(|site| site_anchor(site, fault, previous_at, run.outcome.load_ns));
-        let best = candidates.min_by(|one, other| one.0.total_cmp(&other.0));
+        // Several sites may share an instant, which an edit would pull apart.
+        let rank = |(coincidence, site): &(f64, SiteAnchor)| {
+            let is_critical = critical_site.is_some_and(|it| it == site_stem(&site.name));
+            if is_critical { coincidence / CRITICAL_SITE_BONUS } else { *coincidence }
+        };
+        let best = candidates.min_by(|one, other| rank(one).total_cmp(&rank(other)));
         if best.as_ref().is_some_and(|(coincidence, _)| *coincidence <= REQUIRED_COINCIDENCE_MAX) {
             required = Some(index);
         }

@@ -206,7 +206,7 @@ fn sweep_with_known(known: &KnownFailures, failed: u64, checks: &[&str]) -> Swee
 fn known_failure_is_excused_unless_it_is_much_more_frequent_or_has_company() {
     let usual = ["acked_durable", "linearizable"];
     let mut known = KnownFailures::default();
-    sweep_with_known(&known, 5, &usual).remember_in(&mut known);
+    sweep_with_known(&known, 5, &usual).remember_in(&mut known, "s", false);
     let code = |failed, checks: &[&str]| {
         worst_exit_code(sweep_with_known(&known, failed, checks).failure_exit_codes())
     };
