@@ -91,7 +91,8 @@ fn released_sweep_is_fully_summarised() {
     let output = resume("0..3");
     let mut resumed = parse_json_lines(&output.stdout);
     let summary = resumed.pop().expect("a summary");
-    assert!(output.status.success() && resumed == lines, "{summary}");
+    // They open, but this build has tested nothing.
+    assert!(output.status.code() == Some(6) && resumed == lines, "{summary}");
     assert_eq!(summary["summary"]["other_build"], true);
     let output = resume("0..6");
     let stderr = String::from_utf8(output.stderr).unwrap();
@@ -126,6 +127,24 @@ fn plan_of_format_2_opens_whole() {
     let text = text.replacen("0.1.0", env!("CARGO_PKG_VERSION"), 1);
     assert_eq!(values(&written), values(&text));
     assert!(text.contains("survivors = \"sampled\"") && text.contains("[[final_survivors]]"));
+}
+
+#[test]
+fn plan_of_format_3_opens_whole() {
+    let text = fs::read_to_string(released_sample_path("plan_3.toml")).unwrap();
+    let registry = crate::tank::builtin_registry();
+    let (plan, anchors) = Plan::parse_with_anchors("plan_3.toml", &text, &registry, 1).unwrap();
+    assert!(anchors.as_ref().is_some_and(|it| it.cause.is_some() && !it.by_fault.is_empty()));
+    let text = text.replacen("0.2.0", env!("CARGO_PKG_VERSION"), 1);
+    assert_eq!(plan.to_toml_with_anchors(anchors.as_ref()), text);
+}
+
+#[test]
+fn known_failures_of_format_3_open_whole() {
+    let path = released_sample_path("known_3.jsonl");
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(text.contains("\"causes\"") && text.contains("\"swarm_of\""));
+    assert_eq!(kernel::sweep::known::KnownFailures::read(&path).unwrap().to_text(), text);
 }
 
 #[test]

@@ -17,7 +17,7 @@ ci = { seeds = 5, weight = 1 }
 "#;
 
 /// A project whose store has the swarms `major` and `base`. `variant` sets no weight.
-fn project(test: &str) -> TestDir {
+pub(super) fn project(test: &str) -> TestDir {
     let dir = TestDir::new(&format!("budget_{test}"));
     fs::create_dir_all(dir.0.join("sim/scenarios")).unwrap();
     dir.write_file("sim/scenarios/base.toml", SWARM);
@@ -26,7 +26,7 @@ fn project(test: &str) -> TestDir {
     dir
 }
 
-fn write_variant(dir: &TestDir, name: &str, keys: &str) {
+pub(super) fn write_variant(dir: &TestDir, name: &str, keys: &str) {
     let text = format!("title = 'A variant'\nabout = 'A variant.'\nlike = 'base'\n{keys}\n");
     dir.write_file(&format!("sim/scenarios/{name}.toml"), &text);
 }

@@ -1,0 +1,129 @@
+//! Tests that a saved plan still fails after edits, holds after its fix, and says when it tests nothing.
+//! The stored plan is that of a store that empties its log before its snapshot is in place.
+
+use std::fs;
+
+use super::store::build_store;
+use crate::program::project_root;
+use crate::test_dir::TestDir;
+
+const PLAN: &str = "faults/plans/store-acked_durable-1.toml";
+
+fn project(test: &str, macros: &[&str]) -> TestDir {
+    let dir = TestDir::new(&format!("anchors_{test}"));
+    fs::create_dir_all(dir.0.join("faults/plans")).unwrap();
+    fs::copy(project_root().join("sim/tests/released/plan_3.toml"), dir.0.join(PLAN)).unwrap();
+    build_store(&dir, macros);
+    dir
+}
+
+fn replay() -> String {
+    format!("run store.toml --plan {PLAN} --log off")
+}
+
+#[test]
+fn a_plan_whose_times_miss_after_an_edit_fails_at_its_anchors() {
+    let dir = project("edit", &["TRUNCATE_FIRST", "EDIT=2"]);
+    let text = fs::read_to_string(dir.0.join(PLAN)).unwrap();
+    let is_exact = |paragraph: &&str| !paragraph.starts_with("[anchors");
+    let exact = text.split("\n\n").filter(is_exact).flat_map(str::lines);
+    let exact: Vec<_> = exact.filter(|line| !line.starts_with("anchor =")).collect();
+    dir.write_file("exact.toml", &exact.join("\n"));
+    dir.run_wavetank("run store.toml --plan exact.toml")
+        .assert_exit_and_phrases(0, &["did not recur here"]);
+
+    let found = dir.run_wavetank(&replay());
+    found.assert_exit_and_phrases(1, &["of a search around its anchors fails", "acked_durable"]);
+    // The printed command replays the run that was found, without a search.
+    let rerun = found.raw_text.lines().find_map(|line| line.split_once("wavetank run ")).unwrap().1;
+    let again = &dir.run_json(&format!("run {rerun} --format json --log off"))[0];
+    assert!(again["verdict"] == "fail" && again["replay"]["search"].is_null(), "{again}");
+}
+
+#[test]
+fn a_plan_follows_a_file_that_was_renamed() {
+    project("renamed", &["TRUNCATE_FIRST", "EDIT=5"])
+        .run_wavetank(&replay())
+        .assert_exit_and_phrases(1, &["acked_durable"]);
+}
+
+#[test]
+fn the_plan_of_a_fixed_bug_holds() {
+    project("fixed", &[])
+        .run_wavetank("sweep store.toml --seeds 0..1")
+        .assert_exit_and_phrases(0, &["passes acked_durable", "reached the situation", "and held"]);
+}
+
+#[test]
+fn a_plan_that_no_longer_reaches_its_situation_is_no_pass() {
+    // The store never has enough records for a snapshot.
+    let dir = project("unreached", &["TRUNCATE_FIRST"]);
+    let scenario = fs::read_to_string(dir.0.join("store.toml")).unwrap();
+    dir.write_file("store.toml", &scenario.replace("count = 80", "count = 10"));
+    let phrases = ["no longer reaches its situation", "`truncate log`"];
+    dir.run_wavetank(&replay()).assert_exit_and_phrases(6, &phrases);
+    dir.run_wavetank("sweep store.toml --seeds 0..1 --markdown m.md")
+        .assert_exit_and_phrases(6, &phrases);
+    assert!(fs::read_to_string(dir.0.join("m.md")).unwrap().contains(phrases[0]));
+}
+
+#[test]
+fn an_anchor_on_an_unknown_host_is_an_error() {
+    let dir = project("invalid", &[]);
+    let text = fs::read_to_string(dir.0.join(PLAN)).unwrap();
+    dir.write_file(PLAN, &text.replace("on = \"n1\"", "on = \"n7\""));
+    dir.run_wavetank(&replay()).assert_exit_and_phrases(65, &["anchor.on", "unknown host `n7`"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_shrunk_plan_survives_every_edit_and_only_its_own_bug_fails_it() {
+    let dir = project("shrunk", &["TRUNCATE_FIRST"]);
+    fs::remove_file(dir.0.join(PLAN)).unwrap();
+    dir.run_wavetank("sweep store.toml --search --seeds 0..150 --failed-seeds failed.txt")
+        .assert_exit_and_phrases(1, &[]);
+    let failed = fs::read_to_string(dir.0.join("failed.txt")).unwrap();
+    let seed = failed.lines().next().unwrap();
+    dir.run_wavetank(&format!("shrink store.toml --seed {seed} --runs 100 --keep"))
+        .assert_exit_and_phrases(0, &[]);
+    for edit in 1..=5 {
+        build_store(&dir, &["TRUNCATE_FIRST", &format!("EDIT={edit}")]);
+        dir.run_wavetank("sweep store.toml --seeds 0..1")
+            .assert_exit_and_phrases(1, &["1 saved plan failed"]);
+    }
+    // The search meets another loss, which is known.
+    build_store(&dir, &["DELETE_NOT_LOGGED"]);
+    let sweep = "sweep store.toml --seeds 0..60 --known known.jsonl";
+    dir.run_wavetank(&format!("{sweep} --remember")).assert_exit_and_phrases(1, &[]);
+    dir.run_wavetank(&format!("{sweep} --new-only")).assert_exit_and_phrases(0, &["and held"]);
+}
+
+/// Without the leader's role, the plan would crash a follower in most runs of the other timeouts.
+#[test]
+#[ignore = "slow tier"]
+fn a_fault_on_the_leader_follows_the_role() {
+    let dir = TestDir::new("anchors_role");
+    dir.write_file(
+        "slow.toml",
+        r#"
+        title = "The election after a crash is too slow"
+        profile = "ssd_lan"
+        duration = "1500ms"
+        cluster = { node = "store", hosts = 5, config = { heartbeat = "50ms", election_timeout = "150ms..300ms" } }
+        workload = [{ kind = "kv_write", clients = 1, value = "1KB", count = 50, think = "20ms..30ms" }]
+        fault = [{ kind = "crash", on = "leader", when = "700ms", lasts = "700ms" }]
+        check = { always = ["election_safety"], bounds = ["leader_changes <= 0"] }
+        "#,
+    );
+    dir.run_wavetank("run slow.toml --keep-plan plan.toml").assert_exit_and_phrases(2, &[]);
+    let mut searches = 0;
+    for profile in ["1ms..40ms", "1ms..90ms", "1ms..150ms", "1ms..250ms"] {
+        let line =
+            format!("run slow.toml --plan plan.toml --set profile.boot_time.value={profile}");
+        let run = &dir.run_json(&format!("{line} --format json"))[0];
+        let search = &run["replay"]["search"];
+        assert!(run["verdict"] == "fail" && (search.is_null() || search["runs"] == 1), "{run}");
+        searches += u32::from(!search.is_null());
+    }
+    assert!(searches > 0, "another host should lead after one of the changes");
+}

@@ -1,0 +1,85 @@
+//! Tests that known failures and reports tell bugs apart by their cause.
+
+use std::fs;
+
+use super::budget::{project, write_variant};
+use super::store::build_store;
+use crate::test_dir::TestDir;
+
+/// Both bugs are `lost_write`. The first needs a power loss, and the second only a restart.
+#[test]
+#[ignore = "slow tier"]
+fn a_known_loss_does_not_excuse_one_with_another_cause() {
+    let dir = TestDir::new("causes_pair");
+    let sweep = |seeds: &str, mode: &str| {
+        dir.run_wavetank(&format!("sweep store.toml --seeds {seeds} --known known.jsonl {mode}"))
+    };
+    build_store(&dir, &["LOG_NOT_SYNCED"]);
+    sweep("0..80", "--remember")
+        .assert_exit_and_phrases(1, &["needs a power loss", "the disk loses `write log`"]);
+    build_store(&dir, &["LOG_NOT_SYNCED", "EDIT=1"]);
+    sweep("80..160", "--new-only").assert_exit_and_phrases(0, &["seen before"]);
+
+    build_store(&dir, &["LOG_NOT_SYNCED", "DELETE_NOT_LOGGED"]);
+    sweep("80..160", "--new-only --junit j.xml")
+        .assert_exit_and_phrases(1, &["with a new cause: it needs a restart", "seen before"]);
+    let junit = fs::read_to_string(dir.0.join("j.xml")).unwrap();
+    assert!(junit.contains("failures=\"1\"") && junit.contains("(cause 2)"), "{junit}");
+
+    // A line of an earlier release stands for every cause.
+    let line = r#"{"format":2,"scenario":"store","class":"safety","check":"acked_durable","code":"lost_write"}"#;
+    dir.write_file("known.jsonl", line);
+    sweep("80..160", "--new-only").assert_exit_and_phrases(0, &["seen before"]);
+}
+
+#[test]
+fn one_bug_is_one_finding_and_is_known_in_every_swarm() {
+    let dir = project("causes_swarms");
+    write_variant(&dir, "major", "ci.weight = 3\nduration = '1500ms'");
+    let options = "--seeds 0..3 --set check.always=fsync_before_use --plant vote_before_fsync";
+    let report = dir.run_wavetank(&format!("sweep store {options}"));
+    report.assert_exit_and_phrases(1, &["it needs no fault", "6 seeds of base, major"]);
+    assert_eq!(report.raw_text.matches("it needs no fault").count(), 1, "{}", report.raw_text);
+
+    let known = format!("{options} --known known.jsonl --vacuous-max 100%");
+    dir.run_wavetank(&format!("sweep base {known} --remember")).assert_exit_and_phrases(1, &[]);
+    dir.run_wavetank(&format!("sweep major {known} --new-only"))
+        .assert_exit_and_phrases(0, &["seen before"]);
+    // A scenario that is no swarm may have settings under which other failures are expected.
+    dir.run_wavetank(&format!("sweep variant {known} --new-only")).assert_exit_and_phrases(1, &[]);
+}
+
+/// The rule ends the run before the harm, so main never sees the second check fail first.
+#[test]
+#[ignore = "slow tier"]
+fn a_known_bug_is_not_new_through_a_later_check() {
+    let dir = TestDir::new("causes_checks");
+    let sweep = "sweep swarm --seeds 0..30 --plant quorum_too_small --known known.jsonl";
+    let kinds_of = |options: &str| {
+        let summary = dir.run_json(&format!("{sweep} {options} --format json")).pop().unwrap();
+        let is_known = |it: &serde_json::Value| it["seen_before"] == true;
+        ["kinds", "causes"].map(|key| {
+            summary["summary"][key].as_array().unwrap().iter().filter(|it| is_known(it)).count()
+        })
+    };
+    assert_eq!(kinds_of("--remember"), [0, 0]);
+    let text = fs::read_to_string(dir.0.join("known.jsonl")).unwrap();
+    let rule = text.lines().filter(|line| line.contains("\"check\":\"quorum_backed\""));
+    dir.write_file("known.jsonl", &rule.collect::<Vec<_>>().join("\n"));
+    let [kinds, causes] = kinds_of("--new-only --mute quorum_backed");
+    assert!(kinds == 0 && causes > 0, "{kinds} kinds and {causes} causes are known");
+}
+
+#[test]
+fn a_budget_forgets_a_failure_only_if_its_seeds_would_have_shown_it() {
+    let dir = project("causes_forget");
+    let sweep =
+        "sweep base --set check.always=fsync_before_use --known known.jsonl --remember --budget 1h";
+    let known = || fs::read_to_string(dir.0.join("known.jsonl")).unwrap();
+    dir.run_wavetank(&format!("{sweep} --seeds 0..2 --plant vote_before_fsync"))
+        .assert_exit_and_phrases(1, &[]);
+    dir.run_wavetank(&format!("{sweep} --seeds 0..4")).assert_exit_and_phrases(0, &[]);
+    assert!(known().contains("fsync_before_use"));
+    dir.run_wavetank(&format!("{sweep} --seeds 0..8")).assert_exit_and_phrases(0, &[]);
+    assert_eq!(known(), "");
+}
