@@ -111,7 +111,7 @@ pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     (
         "unreadable",
         "The plan refers to a name or a host that no longer exists. The error is printed below \
-         the table.",
+         the table. If it has anchors and no injected bug, the sweep exits with 6.",
     ),
 ];
 

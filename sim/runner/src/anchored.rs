@@ -9,6 +9,7 @@
 
 mod record;
 mod replay;
+mod roles;
 mod search;
 mod variation;
 

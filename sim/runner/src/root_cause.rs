@@ -6,6 +6,7 @@ mod examine;
 mod novelty;
 mod place;
 
+pub(crate) use compare::may_have_become;
 pub use compare::{Difference, Symptom, difference};
 pub(crate) use examine::{examine, later_violations};
 pub(crate) use novelty::is_novel;

@@ -56,7 +56,7 @@ use crate::origin::RunProvenance;
 use crate::parallel::run_until;
 use crate::replayer::Replayer;
 use crate::result::SeedResult;
-use crate::root_cause::{difference, examine};
+use crate::root_cause::{examine, may_have_become};
 use crate::seeds::Shard;
 use crate::session::{Session, save_costs_of_run};
 use crate::shrink::FailureIdentity as Kind;
@@ -160,15 +160,7 @@ pub(crate) fn replay_saved_plans_with(
     settings: PlanReplaySettings<'_>,
 ) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
-    let prefix = format!("{}-", sanitise_file_name(&scenario.name));
-    let mut files = Vec::new();
-    for entry in fs::read_dir(root.join(SAVED_PLANS_DIR)).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(&prefix) && text::is_toml(&name) {
-            files.push(Path::new(SAVED_PLANS_DIR).join(name));
-        }
-    }
-    files.sort();
+    let files = saved_plan_files(session, scenario);
     let load = |file: &PathBuf| session.load_anchored_plan(&root.join(file), scenario);
     let plans: Vec<_> = files.iter().map(load).collect();
     let unanchored = plans.iter().flatten().filter(|it| it.anchors.is_none());
@@ -202,6 +194,29 @@ pub(crate) fn replay_saved_plans_with(
         }
     }
     Ok(replayed)
+}
+
+/// The files of a scenario's plans, relative to the project.
+fn saved_plan_files(session: &Session, scenario: &Scenario) -> Vec<PathBuf> {
+    let root = session.project_root();
+    let prefix = format!("{}-", sanitise_file_name(&scenario.name));
+    let mut files = Vec::new();
+    for entry in fs::read_dir(root.join(SAVED_PLANS_DIR)).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with(&prefix) && text::is_toml(&name) {
+            files.push(Path::new(SAVED_PLANS_DIR).join(name));
+        }
+    }
+    files.sort();
+    files
+}
+
+/// Whether `scenario` has a saved plan with anchors.
+pub(crate) fn has_anchored_plans(session: &Session, scenario: &Scenario) -> bool {
+    saved_plan_files(session, scenario).iter().any(|file| {
+        let plan = session.load_anchored_plan(&session.project_root().join(file), scenario);
+        plan.is_ok_and(|it| it.anchors.is_some())
+    })
 }
 
 /// The settings shared by all replays of a sweep.
@@ -270,6 +285,9 @@ fn stale_plan_result_or_error(
     );
     let status = PlanReplayStatus::TooStaleToRun;
     let why = Some(error.message);
+    // Plans without anchors never promised to outlive their build.
+    let is_regression_test =
+        doc.has_table("anchors") && reader.read_list("expect", "plants").is_empty();
     Ok(PlanReplayReport {
         file,
         status,
@@ -277,7 +295,7 @@ fn stale_plan_result_or_error(
         renewed: false,
         check,
         why,
-        code: exit::OK,
+        code: if is_regression_test { exit::VACUOUS } else { exit::OK },
         again,
         search: None,
     })
@@ -339,7 +357,7 @@ impl PlanReplayer<'_> {
             }
             let cause = examine(replayer, &self.scenario, options, run)?;
             let may_be_own = self.is_expected_failure(&run.outcome)
-                && anchors.cause.as_ref().is_none_or(|own| difference(own, &cause).is_none());
+                && anchors.cause.as_ref().is_none_or(|own| may_have_become(own, &cause, run));
             Ok(!may_be_own && settings.tally.excuses(&result, Some(&cause)))
         };
         let search = AnchoredSearch {
@@ -446,7 +464,7 @@ fn replay_saved_plan(
     let searched = anchors.as_ref().filter(|_| may_have_changed);
     let (found, search) =
         searched.map(|it| replayer.search(it, policy)).transpose()?.flatten().unzip();
-    let has_held = matches!(found, Some(SearchOutcome::Holds | SearchOutcome::Unreached));
+    let has_held = matches!(found, Some(SearchOutcome::Holds(_) | SearchOutcome::Unreached));
     let is_unreached = matches!(found, Some(SearchOutcome::Unreached));
     let (outcome, interleaving) = match found {
         Some(SearchOutcome::Fails(options) | SearchOutcome::FailsOtherwise(options)) => {

@@ -68,6 +68,93 @@ fn a_plan_that_no_longer_reaches_its_situation_is_no_pass() {
 }
 
 #[test]
+fn a_renamed_file_does_not_stand_in_for_a_step_that_never_occurs() {
+    let dir = project("renamed_unreached", &["TRUNCATE_FIRST", "EDIT=5"]);
+    let scenario = fs::read_to_string(dir.0.join("store.toml")).unwrap();
+    dir.write_file("store.toml", &scenario.replace("count = 80", "count = 10"));
+    dir.run_wavetank(&replay()).assert_exit_and_phrases(6, &["no longer reaches its situation"]);
+}
+
+#[test]
+fn a_plan_that_cannot_be_replayed_is_no_pass() {
+    let dir = project("unreplayed", &[]);
+    let plan = fs::read_to_string(dir.0.join(PLAN)).unwrap();
+    dir.write_file(PLAN, &plan.replace("[expect]", "[expect]\nsets = [\"removed=1\"]"));
+    dir.run_wavetank("sweep store.toml --seeds 0..1 --out a")
+        .assert_exit_and_phrases(6, &["unreadable"]);
+
+    dir.write_file(PLAN, &plan);
+    build_store(&dir, &["TRUNCATE_FIRST"]);
+    dir.run_wavetank("merge a --out b")
+        .assert_exit_and_phrases(6, &["the saved plans were not replayed"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_known_bug_still_fails_its_own_plan_after_its_file_is_renamed() {
+    let dir = project("known_renamed", &["LOG_NOT_SYNCED"]);
+    fs::remove_file(dir.0.join(PLAN)).unwrap();
+    dir.run_wavetank("sweep store.toml --seeds 0..8 --failed-seeds failed.txt")
+        .assert_exit_and_phrases(1, &[]);
+    let failed = fs::read_to_string(dir.0.join("failed.txt")).unwrap();
+    dir.run_wavetank(&format!(
+        "shrink store.toml --seed {} --runs 30 --keep",
+        failed.lines().next().unwrap()
+    ))
+    .assert_exit_and_phrases(0, &[]);
+    build_store(&dir, &["LOG_NOT_SYNCED", "EDIT=5"]);
+    for mode in ["--remember", "--new-only"] {
+        dir.run_wavetank(&format!(
+            "sweep store.toml --seeds 0..8 --known known.jsonl --out a {mode}"
+        ))
+        .assert_exit_and_phrases(1, &["1 saved plan failed"]);
+    }
+
+    // A merge on another build cannot find causes. It neither excuses failures, nor forgets their causes.
+    fs::remove_dir_all(dir.0.join("faults")).unwrap();
+    build_store(&dir, &["LOG_NOT_SYNCED"]);
+    let merge = "merge a --out b --known known.jsonl";
+    dir.run_wavetank(&format!("{merge} --new-only"))
+        .assert_exit_and_phrases(6, &["it may be a new one"]);
+    dir.run_wavetank(&format!("{merge} --remember")).assert_exit_and_phrases(1, &[]);
+    assert!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap().contains("\"causes\""));
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_fault_for_a_follower_never_fails_a_correct_system_on_its_leader() {
+    let dir = TestDir::new("anchors_follower");
+    let scenario = r#"
+        title = "A follower that rejoins does not disturb the leader"
+        profile = "ssd_lan"
+        duration = "2s"
+        cluster = { node = "store", hosts = 3, config = { heartbeat = "50ms", election_timeout = "150ms..300ms", pre_vote = "off" } }
+        workload = [{ kind = "kv_write", clients = 1, value = "1KB", count = 80, think = "20ms..30ms" }]
+        fault = [
+            { kind = "network_partition", on = "follower", when = "500ms", lasts = "700ms" },
+            { kind = "disk_slow", when = "100ms", lasts = "10ms", factor = "2" },
+        ]
+        check = { always = ["election_safety"], bounds = ["leader_changes <= 0"] }
+        "#;
+    dir.write_file("rejoin.toml", scenario);
+    let fails = |seed: &u64| {
+        let line = format!("run rejoin.toml --seed {seed} --keep-plan {seed}.toml --format json");
+        dir.run_json(&line)[0]["verdict"] == "fail"
+    };
+    let seeds: Vec<u64> = (0..60).filter(fails).take(2).collect();
+    assert_eq!(seeds.len(), 2);
+    dir.write_file("rejoin.toml", &scenario.replace("\"off\"", "\"on\""));
+    // Other boot times elect other leaders, also in the exact replay.
+    for (seed, boot) in
+        seeds.iter().flat_map(|seed| ["40ms", "150ms", "250ms"].map(|it| (seed, it)))
+    {
+        let line =
+            format!("run rejoin.toml --plan {seed}.toml --set profile.boot_time.value=1ms..{boot}");
+        dir.run_wavetank(&line).assert_exit_and_phrases(0, &["and held"]);
+    }
+}
+
+#[test]
 fn an_anchor_on_an_unknown_host_is_an_error() {
     let dir = project("invalid", &[]);
     let text = fs::read_to_string(dir.0.join(PLAN)).unwrap();

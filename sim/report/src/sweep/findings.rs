@@ -117,12 +117,14 @@ impl CiReporter {
         }
         // A complete sweep shows that a known failure is gone, and a large sample may.
         let seeds = &result.requested_seeds;
-        let is_sample = seeds.shard.shard_count == 1 && result.merge_gaps.is_empty();
+        // Results of another build lack their causes, so they must not replace any.
+        let is_sample = seeds.shard.shard_count == 1
+            && result.merge_gaps.is_empty()
+            && result.build_mismatch.is_none();
         let is_complete = is_sample
             && seeds.explicit_seeds.is_none()
             && !result.tally.has_time_budget
             && result.tally.seed_count == seeds.count();
-        // The results of another build say nothing about this one, and lack their causes.
         let updates = self.files.updates_known_failures && !result.is_of_other_build();
         if let Some(path) = self.files.known_failures.as_ref().filter(|_| updates) {
             let mut known = KnownFailures::read(path)?;

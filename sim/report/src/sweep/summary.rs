@@ -191,6 +191,10 @@ impl SweepSummary<'_> {
                 "shard {shard} did not finish its budget, and has {}:  {resume_command}",
                 count_with_noun(*finished_seeds, "seeds")
             ),
+            MissingSweepPart::SavedPlans => {
+                "the saved plans were not replayed, because the results are of another build"
+                    .to_string()
+            }
             MissingSweepPart::DirWithoutSweep(dir) => {
                 format!("{} contains no sweep results", dir.display())
             }
@@ -527,6 +531,10 @@ impl SweepSummary<'_> {
                 line
             };
             text.push_str(&format!("  {line}\n"));
+        }
+        if t.lacks_causes() {
+            let line = "no replay on this build showed the cause of a known kind of failure, so it may be a new one";
+            text.push_str(&format!("  {}\n", colour.bad(line)));
         }
         text
     }

@@ -185,7 +185,7 @@ fn run_trials(
             break;
         }
         for (variation, run) in run_round(replayer, subject, first, seen, jobs)? {
-            let is_hit = is_expected(expect, &run, subject.scenario);
+            let is_hit = is_expected(expect, &run, subject.scenario) && subject.keeps_roles(&run);
             let is_at_site = variation.required_site == RequiredSite::Awaited;
             trials.has_reached_site |= is_at_site && (is_hit || has_held(&variation, &run));
             let hits = if is_at_site { &mut trials.at_site } else { &mut trials.by_time };

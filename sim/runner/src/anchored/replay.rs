@@ -20,7 +20,7 @@ use crate::sweep::default_seed_timeout;
 pub struct PlanSearch {
     /// What it has done.
     pub report: SearchReport,
-    /// The changes that replay the failing run, if it has found one.
+    /// The changes that replay the failing run, if it has found one, or one that stands for the plan.
     pub found: Option<RunOverrides>,
 }
 
@@ -62,7 +62,9 @@ impl PlanSearch {
         let context = format!("{}: ", path.display());
         let searched = search.run(stop).map_err(|error| Error::of_run(&context, &error))?;
         let Some((outcome, report)) = searched else { return Ok(None) };
-        let (SearchOutcome::Fails(options) | SearchOutcome::FailsOtherwise(options)) = outcome
+        let (SearchOutcome::Fails(options)
+        | SearchOutcome::FailsOtherwise(options)
+        | SearchOutcome::Holds(Some(options))) = outcome
         else {
             return Ok(Some(PlanSearch { report, found: None }));
         };

@@ -40,6 +40,8 @@ pub struct SearchReport {
     pub has_failed: bool,
     /// Those in which every fault fired where it is anchored, and that passed.
     pub reached: u64,
+    /// Those that met only a known failure.
+    pub excused: u64,
     /// The site that the failure depends on, if no run has reached it.
     pub missing_site: Option<String>,
     /// The new sites at which its fault fired instead.
@@ -49,7 +51,10 @@ pub struct SearchReport {
 /// The rest of a sentence about a plan whose search has found no failure.
 impl fmt::Display for SearchReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SearchReport { runs, reached, missing_site, replaced_by, .. } = self;
+        let SearchReport { runs, reached, excused, missing_site, replaced_by, .. } = self;
+        if *excused > 0 {
+            write!(formatter, "met a known failure in {excused} of {runs} runs, and otherwise ")?;
+        }
         let times = host::human::count_with_noun(*reached, "times");
         match missing_site {
             None if *reached > 0 => write!(formatter, "reached the situation {times} and held"),
@@ -79,8 +84,9 @@ pub(crate) enum SearchOutcome {
     Fails(Box<Options>),
     /// These replay another one.
     FailsOtherwise(Box<Options>),
-    /// The situation was reached, and nothing failed.
-    Holds,
+    /// The situation was reached, and nothing failed. If the plan fails as it is, because it now hits
+    /// other roles, these options replay a run that held.
+    Holds(Option<Box<Options>>),
     /// No run reached the situation, so the plan has tested nothing.
     Unreached,
 }
@@ -123,12 +129,14 @@ impl AnchoredSearch<'_> {
         let Some(expect) = &plan.expect else { return Ok(None) };
         let replayer = Replayer::new(self.registry, stop, self.run_timeout);
         let exact = replayer.run(&Arc::new(with_sites(self.scenario, None)), self.options)?;
-        let has_failed = FailureIdentity::of(&exact.outcome, self.scenario).is_some();
-        if has_failed && !is_excused(&replayer, self.options, &exact)? {
-            return Ok(None);
-        }
         let subject =
             Subject { scenario: self.scenario, options: self.options, plan, anchors: self.anchors };
+        let has_failed = FailureIdentity::of(&exact.outcome, self.scenario).is_some();
+        let is_allowed = exact.outcome.digest == expect.digest || subject.keeps_roles(&exact);
+        if has_failed && is_allowed && !is_excused(&replayer, self.options, &exact)? {
+            return Ok(None);
+        }
+        let mut held = None;
         let mut seen = SeenSites::default();
         seen.add(exact.sites.as_deref().unwrap_or_default());
         let mut report = SearchReport::default();
@@ -139,6 +147,9 @@ impl AnchoredSearch<'_> {
             let round = run_round(&replayer, subject, report.runs, &mut seen, self.jobs)?;
             for (variation, run) in round {
                 report.runs += 1;
+                if !subject.keeps_roles(&run) {
+                    continue;
+                }
                 let is_expected = is_expected(expect, &run, self.scenario);
                 // Liveness and bounds were set for the scenario's own timing, safety for any.
                 let is_other = other_failure.is_none()
@@ -149,6 +160,7 @@ impl AnchoredSearch<'_> {
                 if is_expected || is_other {
                     let options = exact_options(&variation, &run);
                     if is_excused(&replayer, &options, &run)? {
+                        report.excused += 1;
                         continue;
                     } else if is_expected {
                         report.has_failed = true;
@@ -156,6 +168,7 @@ impl AnchoredSearch<'_> {
                     }
                     other_failure = Some(Box::new(options));
                 } else if has_held(&variation, &run) {
+                    held.get_or_insert_with(|| Box::new(exact_options(&variation, &run)));
                     match variation.required_site {
                         RequiredSite::Awaited => report.reached += 1,
                         RequiredSite::Replaced(site) => {
@@ -179,7 +192,7 @@ impl AnchoredSearch<'_> {
         report.has_failed = other_failure.is_some();
         let outcome = match other_failure {
             Some(options) => SearchOutcome::FailsOtherwise(options),
-            None if report.reached > 0 => SearchOutcome::Holds,
+            None if report.reached > 0 => SearchOutcome::Holds(held.filter(|_| has_failed)),
             None => SearchOutcome::Unreached,
         };
         Ok(Some((outcome, report)))

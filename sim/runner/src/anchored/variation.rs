@@ -3,6 +3,7 @@
 //! A variation must be a run that the scenario allows, or a correct system might fail it. So faults keep
 //! their kinds, parameters and order, those that did not overlap still do not, a longer duration comes
 //! from the scenario's own entries, and hosts change places only if the scenario treats all alike.
+//! Whether it has kept the [roles](super::roles) is known only afterwards.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +16,12 @@ use seed::internal::{
     Anchor, Anchors, FinalLoss, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId,
     groups_by_host, site_stem,
 };
+use seed::outcome::FailureClass;
 use seed::plan::{FiredFault, LatencyJitterMode, Plan, Selector, SkippedOps, WhenSpec};
 use seed::run::Options;
 use seed::scenario::Scenario;
+
+use super::roles::{entries_of, is_bound_to_role};
 
 /// The first variations follow the anchors as they were recorded, in two ways.
 const PLAIN_VARIATIONS: u64 = 2;
@@ -51,18 +55,19 @@ impl SeenSites {
     /// The sites of the same sort as `name` that the recording build did not have. If `name` is gone,
     /// these are what a renamed file or a rewritten step has become.
     fn successors(&self, name: &str, anchors: &Anchors) -> Vec<&str> {
-        let sort = |name: &str| {
-            ["print", "event", "send", "receive", "accept"]
-                .into_iter()
-                .position(|verb| name.split(' ').next() == Some(verb))
-        };
         let stage = |name: &str| (name.ends_with(" in recovery"), name.ends_with(" first boot"));
         let is_new = |it: &str| !anchors.known_sites.contains(&SiteId::of(&site_stem(it)));
         let names = self.0.keys().map(String::as_str);
         names
-            .filter(|it| sort(it) == sort(name) && stage(it) == stage(name) && is_new(it))
+            .filter(|it| sort_of(it) == sort_of(name) && stage(it) == stage(name) && is_new(it))
             .collect()
     }
+}
+
+/// `None` for an operation on a file.
+fn sort_of(site: &str) -> Option<usize> {
+    let verbs = ["print", "event", "send", "receive", "accept"];
+    verbs.into_iter().position(|verb| site.split(' ').next() == Some(verb))
 }
 
 /// How a variation treats the site that the failure depends on.
@@ -72,7 +77,7 @@ pub(super) enum RequiredSite {
     Awaited,
     /// The fault waits for this site, because that one has not been seen.
     Replaced(String),
-    /// The fault fires by time.
+    /// The fault fires by time, or at a site that may be unrelated.
     Ignored,
 }
 
@@ -131,8 +136,12 @@ impl Subject<'_> {
     pub fn vary(&self, number: u64, seen: &SeenSites) -> Variation {
         let rng = RandomStreams::new(self.options.seed).stream("anchors", number, 0);
         let choices = &mut Choices { rng, is_plain: number < PLAIN_VARIATIONS };
+        let is_bound = |index: usize| is_bound_to_role(self.scenario, &self.plan.exact[index]);
         let follows_roles = self.has_interchangeable_hosts()
-            && (self.targets_only_roles() || !choices.deviates(20));
+            && (self.anchors.by_fault.keys().copied().any(is_bound) || !choices.deviates(20));
+        // Liveness and bounds were set for the scenario's own timing, safety for any.
+        let class = self.plan.expect.as_ref().map(|expect| expect.class.as_str());
+        let keeps_times = class == Some(FailureClass::Liveness.word());
         let stretches = choices.deviates(50);
         let mut required_site = RequiredSite::Awaited;
         let mut spans: Vec<Span> = Vec::new();
@@ -141,10 +150,10 @@ impl Subject<'_> {
         let mut nominal_end_ns = 0;
         for (index, anchor) in self.anchors.in_order() {
             let recorded = &self.plan.exact[index];
-            let (gap_ns, wait_min_ns) = gap_to(anchor, &spans, choices);
+            let (gap_ns, wait_min_ns) = gap_to(anchor, &spans, keeps_times, choices);
             let mut placement = Placement { wait_ns: gap_ns, visit: None, leader: None };
             let is_first = spans.is_empty();
-            if follows_roles && (is_first || !choices.deviates(30)) {
+            if follows_roles && (is_first || is_bound(index) || !choices.deviates(30)) {
                 placement.leader = anchor.leader.as_deref().and_then(node_index);
             }
             if let Some(site) = &anchor.site {
@@ -232,8 +241,7 @@ impl Subject<'_> {
     ) -> FiredFault {
         let mut fault = FiredFault { when: None, ..recorded.clone() };
         // Shrinking has left the fault just long enough for the recording build.
-        let entries: Vec<_> =
-            self.scenario.faults.iter().filter(|it| it.kind == fault.kind).collect();
+        let entries = entries_of(self.scenario, recorded);
         if stretches && fault.lasts > 0 && !entries.is_empty() {
             let entry = entries[choices.rng.below(entries.len() as u64) as usize];
             let allowed_ns = entry.lasts.draw(&mut choices.rng, &self.scenario.swarm);
@@ -278,7 +286,16 @@ impl Subject<'_> {
             successors.retain(has_verb);
         }
         let name = choices.pick(&successors);
-        (Some(name), RequiredSite::Replaced(site_stem(name)))
+        // Any successor may show the bug, but only the same operation on another file shows its absence.
+        let is_same_step = has_verb(&name) && sort_of(name).is_none();
+        (
+            Some(name),
+            if is_same_step {
+                RequiredSite::Replaced(site_stem(name))
+            } else {
+                RequiredSite::Ignored
+            },
+        )
     }
 
     /// Whether every fault of the scenario may hit any node.
@@ -292,18 +309,22 @@ impl Subject<'_> {
         let mut entries = self.scenario.faults.iter().filter(|fault| is_in_plan(&fault.kind));
         groups_by_host(self.scenario).is_empty() && !entries.any(|fault| names_host(&fault))
     }
-
-    fn targets_only_roles(&self) -> bool {
-        self.scenario.faults.iter().all(|it| matches!(it.on, Selector::Leader | Selector::Follower))
-    }
 }
 
 /// The time from the previous fault to that of `anchor`, and the least that keeps it after the faults
 /// that had ended before it.
-fn gap_to(anchor: &Anchor, earlier: &[Span], choices: &mut Choices) -> (Time, Time) {
+fn gap_to(
+    anchor: &Anchor,
+    earlier: &[Span],
+    keeps_times: bool,
+    choices: &mut Choices,
+) -> (Time, Time) {
     let Some(previous) = earlier.last() else {
-        let slack_ns =
-            if choices.deviates(50) { choices.rng.below(FIRST_FAULT_SLACK_NS) } else { 0 };
+        let slack_ns = if !keeps_times && choices.deviates(50) {
+            choices.rng.below(FIRST_FAULT_SLACK_NS)
+        } else {
+            0
+        };
         return (anchor.offset_ns + slack_ns, 0);
     };
     let ended = earlier.iter().filter(|span| span.has_ended_by(anchor.offset_ns));
@@ -311,7 +332,7 @@ fn gap_to(anchor: &Anchor, earlier: &[Span], choices: &mut Choices) -> (Time, Ti
         ended.map(|span| (span.earliest_ns + span.lasts_ns).saturating_sub(previous.earliest_ns));
     let wait_min_ns = ends.max().unwrap_or(0);
     let mut gap_ns = anchor.offset_ns - previous.recorded_offset_ns;
-    if choices.deviates(40) {
+    if !keeps_times && choices.deviates(40) {
         gap_ns = choices.scale(gap_ns, 70, 150);
     }
     // A fault that followed the end of the previous one, such as a restart, still follows that end.

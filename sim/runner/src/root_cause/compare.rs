@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use seed::internal::{FailureCause, FaultFamily};
+use seed::internal::{FailureCause, FaultFamily, site_stem};
+use seed::outcome::OutcomeWithEvidence;
 
 use crate::sweep::known::FailureKindKey;
 
@@ -40,6 +41,24 @@ pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference
         || differ(&one.lost, &other.lost)
         || one.site != other.site && one.may_need.is_empty() && other.may_need.is_empty();
     differs.then_some(Difference::Operation)
+}
+
+/// Whether the bug whose cause was `recorded` on another build may be the one with `cause` in `run`. In
+/// doubt it is, because the alternative disarms a regression test.
+pub(crate) fn may_have_become(
+    recorded: &FailureCause,
+    cause: &FailureCause,
+    run: &OutcomeWithEvidence,
+) -> bool {
+    let has_file = |operation: &String| {
+        run.sites.iter().flatten().any(|it| file_of(&site_stem(&it.name)) == file_of(operation))
+    };
+    let is_renamed = !recorded.dropped.iter().chain(&recorded.site).all(has_file);
+    match difference(&FailureCause { lost: None, ..recorded.clone() }, cause) {
+        None => true,
+        Some(Difference::Operation | Difference::File) => is_renamed,
+        Some(Difference::Faults) => false,
+    }
 }
 
 /// Whether both follow the same rename, truncation or the like. Any fault that stops the program there

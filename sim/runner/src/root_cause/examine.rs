@@ -58,10 +58,11 @@ pub(crate) fn examine(
     if examination.fails(&Faults { planned: Vec::new(), last: FinalFault::None })? {
         return Ok(cause);
     }
-    // A bug that the final fault always shows would hide the others, and the reverse. So half of the
-    // seeds start at either end.
+    // A bug that the final fault always shows would hide the others, and the reverse. It shows in
+    // many runs, so a quarter of them are enough to start with it.
     let final_only = Faults { planned: Vec::new(), last: faults.last };
-    let tries_final_only = options.seed.is_multiple_of(2) && faults.last != FinalFault::None;
+    let tries_final_only =
+        failure.outcome.digest.ends_with(['0', '1', '2', '3']) && faults.last != FinalFault::None;
     if tries_final_only && examination.fails(&final_only)? {
         faults = final_only;
     }

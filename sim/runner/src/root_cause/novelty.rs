@@ -53,7 +53,7 @@ impl Trait {
             Trait::Needs(family) => (!cause.may_need.contains(&family))
                 .then(|| Value::Flag(cause.needs.contains(&family))),
             Trait::NeedsAnyFault => (cause.may_need.is_empty() || !cause.needs.is_empty())
-                .then(|| Value::Flag(!cause.needs.is_empty())),
+                .then_some(Value::Flag(!cause.needs.is_empty())),
             Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
             Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
             Trait::Site => (cause.needs.contains(&FaultFamily::Restart))

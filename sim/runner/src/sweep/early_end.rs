@@ -1,8 +1,11 @@
 //! Ends a storm whose first seed also fails without faults. Its other runs would only repeat that failure.
 
+use std::time::Instant;
+
 use seed::history::Trace;
 use seed::outcome::Verdict;
 
+use super::default_seed_timeout;
 use super::spec::LoadedRunSpec;
 use crate::investigation::{is_same_failure, replay_without_faults};
 use crate::parallel::ShouldStopFn;
@@ -26,6 +29,8 @@ pub(super) fn is_due(
     }
     let LoadedRunSpec { scenario, spec, .. } = loaded;
     let options = session.run_options(scenario, Some(result.seed), &spec.overrides, Trace::Off);
+    let deadline = Instant::now() + default_seed_timeout(scenario);
+    let stop = &|| stop() || Instant::now() >= deadline;
     let replay = options.ok().and_then(|it| replay_without_faults(session, scenario, &it, stop));
     replay.is_some_and(|replay| is_same_failure(result, &SeedResult::of(&replay)))
 }

@@ -24,7 +24,7 @@ use super::directory::{self, SCENARIO_COPY_DIRECTORY, parse_seed_result};
 use super::envelope::SweepManifest;
 use super::examination::Examiner;
 use super::other_build::BuildMismatch;
-use super::outcome::SweepResult;
+use super::outcome::{MissingSweepPart, SweepResult};
 use super::runner::WorkerConfig;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
@@ -103,7 +103,7 @@ impl Merge {
         });
         read_error.map_or(written, Err)?;
 
-        let merge_gaps =
+        let mut merge_gaps =
             gaps::find_gaps(&shards, &lines, &run_spec, session.registry.launch_command());
         let mut seeds = shards.range.clone();
         if let Some(budget) = &mut shards.envelope.sweep.budget {
@@ -126,6 +126,8 @@ impl Merge {
             let examiner =
                 Examiner { session, loaded_spec: &loaded, directory: &self.out, workers };
             examiner.run(&tally, &|| false)?.iter().for_each(|run| tally.add_examined(run));
+        } else if saved_plans::has_anchored_plans(session, scenario) {
+            merge_gaps.push(MissingSweepPart::SavedPlans);
         }
         Ok(SweepResult {
             run_spec,

@@ -92,6 +92,8 @@ pub enum MissingSweepPart {
     /// A directory without a sweep. It is reported separately because its seeds may be outside the
     /// merged range, where they would not be noticed as missing.
     DirWithoutSweep(PathBuf),
+    /// The replay of the plans with anchors, because the results are of another build.
+    SavedPlans,
 }
 
 impl SweepResult {

@@ -491,7 +491,8 @@ impl SweepTally {
     pub fn exit_code_ignoring_seeds(&self, scenario: &Scenario) -> i32 {
         let mut codes = Vec::new();
         codes.extend((self.too_many_unknown() || self.too_many_vacuous()).then_some(exit::VACUOUS));
-        let is_untested = self.has_compared_nothing(scenario) || self.too_many_hidden();
+        let is_untested =
+            self.has_compared_nothing(scenario) || self.too_many_hidden() || self.lacks_causes();
         codes.extend(is_untested.then_some(exit::VACUOUS));
         // A mistake in the test fails the sweep even with `--new-only`.
         codes.extend(self.first_test_mistake.is_some().then_some(exit::VACUOUS));

@@ -42,10 +42,12 @@ pub fn search_plan(
         PlanSearch::run(session, scenario_name, seed, overrides, &directory, &|| false)
     })?;
     if let Some(PlanSearch { report, found: Some(_) }) = &search {
-        print_stderr(&format!(
-            "this build runs the plan differently; run {} of a search around its anchors fails\n",
-            report.runs
-        ));
+        let result = if report.has_failed {
+            format!("run {} of a search around its anchors fails", report.runs)
+        } else {
+            "its faults would hit other roles, so a run around its anchors follows".to_string()
+        };
+        print_stderr(&format!("this build runs the plan differently; {result}\n"));
     }
     Ok(search)
 }

@@ -15,7 +15,7 @@ use crate::sweep::known::FailureKindKey;
 
 /// The most failures of one kind from which a sample is drawn.
 const CANDIDATES_MAX: usize = 2_000;
-/// Only this many kinds are examined. A sweep with more is red in any case.
+/// Only this many kinds that are not known are examined. A sweep with more is red in any case.
 const EXAMINED_KINDS_MAX: usize = 40;
 
 /// A failed run that replays can examine.
@@ -99,7 +99,11 @@ impl SweepTally {
     /// runs with new combinations of faults come first, because a second bug has its own triggers.
     pub(crate) fn failures_to_examine(&self, per_kind_max: usize) -> Vec<Candidate> {
         let mut all = Vec::new();
-        for failures in self.failures_by_kind.values().take(EXAMINED_KINDS_MAX) {
+        let (known, new): (Vec<_>, Vec<_>) = self
+            .failures_by_kind
+            .iter()
+            .partition(|(key, _)| self.known_failure_kinds.contains(key));
+        for (_, failures) in known.into_iter().chain(new.into_iter().take(EXAMINED_KINDS_MAX)) {
             let mut counts = BTreeMap::<&str, usize>::new();
             let mut candidates: Vec<_> = (failures.candidates.iter())
                 .map(|it| {
@@ -145,6 +149,17 @@ impl SweepTally {
             Some(failures) => !self.find_new_causes(key, failures).contains(&true),
             None => self.known_failure_kinds.contains(key),
         }
+    }
+
+    /// Whether `--new-only` would excuse a kind although no replay has compared its causes with the known ones.
+    #[doc(hidden)]
+    pub fn lacks_causes(&self) -> bool {
+        self.fail_on_new_only
+            && self.failures_by_kind.iter().any(|(key, failures)| {
+                let can_be_compared = !self.known_failures.causes_of(key).is_empty()
+                    && !failures.candidates.is_empty();
+                can_be_compared && failures.examined.is_empty()
+            })
     }
 
     /// All failures by cause. New ones come first, and otherwise the one with the lowest seed.
