@@ -47,7 +47,7 @@ class Decision:
 
 def subject_of(directory: Path, bugs: list[str], variant: int) -> Subject:
     if bugs[0] in STORE_BUGS:
-        return store(directory, bugs, edit=EDITS[variant % 4] if variant else 0)
+        return store(directory, bugs, edit=EDITS[variant % len(EDITS)] if variant else 0)
     return Subject(directory, [SWARMS[variant % len(SWARMS)]], [word for bug in bugs for word in ["--plant", bug]])
 
 

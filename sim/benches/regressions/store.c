@@ -9,6 +9,7 @@
 //   WRITE_ERROR_IGNORED   a write that the disk refused is acknowledged
 //   LAST_RECORD_DROPPED   recovery drops the last record of a log with a multiple of eight records
 //   KEY_EVICTED           the table now and then loses a key, until the next restart
+//   CRASH_IN_GET, CRASH_IN_SET   null pointers in two functions
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -99,6 +100,9 @@ static const char *set(Record record, const char *reply) {
 #endif
     table[index] = record;
     is_hidden[index] = 0;
+#ifdef CRASH_IN_SET
+    if (write_count == 10) *(volatile int *)0 = 0;
+#endif
 #ifdef KEY_EVICTED
     is_hidden[index] = record.sum % 60 == 0;
 #endif
@@ -108,6 +112,9 @@ static const char *set(Record record, const char *reply) {
 static const char *get(const char *key) {
     static char reply[64];
     int index = find(key);
+#ifdef CRASH_IN_GET
+    if (write_count > 10 && *table[index].value) *(volatile int *)0 = 0;
+#endif
     if (!*table[index].value || is_hidden[index]) return "$-1\r\n";
     sprintf(reply, "$%zu\r\n%s\r\n", strlen(table[index].value), table[index].value);
     return reply;

@@ -6,8 +6,8 @@ mod examine;
 mod novelty;
 mod place;
 
-pub(crate) use compare::may_have_become;
 pub use compare::{Difference, Symptom, difference};
+pub(crate) use compare::{FilesOfBuilds, files_of, may_have_become};
 pub(crate) use examine::{examine, later_violations};
-pub(crate) use novelty::is_novel;
+pub(crate) use novelty::{SeedsPerFailure, is_novel};
 pub use seed::internal::{FailureCause, FaultFamily};

@@ -76,6 +76,16 @@ pub struct FailureCause {
     /// The clients' operation that was lost, such as `delete`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<String>,
+    /// The program's innermost own function when a signal killed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crashed_in: Option<String>,
+}
+
+impl FailureCause {
+    /// Whether the run has also failed without any fault.
+    pub fn needs_no_fault(&self) -> bool {
+        self.needs.is_empty() && self.may_need.is_empty()
+    }
 }
 
 /// Such as ``needs a power loss that drops `write log` ``.
@@ -98,6 +108,9 @@ impl fmt::Display for FailureCause {
         }
         if let Some(dropped) = &self.dropped {
             write!(formatter, "; the disk loses `{dropped}`")?;
+        }
+        if let Some(function) = &self.crashed_in {
+            write!(formatter, "; the program crashes in `{function}`")?;
         }
         self.lost.iter().try_for_each(|lost| write!(formatter, "; a client's `{lost}` is lost"))
     }

@@ -76,6 +76,18 @@ fn a_renamed_file_does_not_stand_in_for_a_step_that_never_occurs() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn a_plan_without_a_required_site_still_needs_its_files() {
+    let dir = project("files", &["SNAPSHOT_NOT_SYNCED"]);
+    let calm = "run store.toml --plan calm.toml --final-fault power_loss";
+    dir.write_file("calm.toml", "[plan]\nscenario = 'store'\nseed = 0\n");
+    dir.run_wavetank(&format!("{calm} --keep-plan {PLAN}")).assert_exit_and_phrases(1, &[]);
+    let scenario = fs::read_to_string(dir.0.join("store.toml")).unwrap();
+    dir.write_file("store.toml", &scenario.replace("count = 80", "count = 10"));
+    dir.run_wavetank(&replay()).assert_exit_and_phrases(6, &["changed `snapshot"]);
+}
+
+#[test]
 fn a_plan_that_cannot_be_replayed_is_no_pass() {
     let dir = project("unreplayed", &[]);
     let plan = fs::read_to_string(dir.0.join(PLAN)).unwrap();

@@ -17,7 +17,8 @@ fn a_known_loss_does_not_excuse_one_with_another_cause() {
     build_store(&dir, &["LOG_NOT_SYNCED"]);
     sweep("0..80", "--remember")
         .assert_exit_and_phrases(1, &["needs a power loss", "the disk loses `write log`"]);
-    build_store(&dir, &["LOG_NOT_SYNCED", "EDIT=1"]);
+    // The log now has another name.
+    build_store(&dir, &["LOG_NOT_SYNCED", "EDIT=5"]);
     sweep("80..160", "--new-only").assert_exit_and_phrases(0, &["seen before"]);
 
     build_store(&dir, &["LOG_NOT_SYNCED", "DELETE_NOT_LOGGED"]);
@@ -80,6 +81,30 @@ fn a_budget_forgets_a_failure_only_if_its_seeds_would_have_shown_it() {
         .assert_exit_and_phrases(1, &[]);
     dir.run_wavetank(&format!("{sweep} --seeds 0..4")).assert_exit_and_phrases(0, &[]);
     assert!(known().contains("fsync_before_use"));
-    dir.run_wavetank(&format!("{sweep} --seeds 0..8")).assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(&format!("{sweep} --seeds 4..8")).assert_exit_and_phrases(0, &[]);
     assert_eq!(known(), "");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_known_crash_does_not_excuse_one_in_another_function() {
+    let dir = TestDir::new("causes_crash");
+    let sweep = "sweep store.toml --seeds 0..16 --known known.jsonl --vacuous-max 100%";
+    build_store(&dir, &["CRASH_IN_GET"]);
+    dir.run_wavetank(&format!("{sweep} --remember"))
+        .assert_exit_and_phrases(3, &["crashes in `get`"]);
+    build_store(&dir, &["CRASH_IN_GET", "CRASH_IN_SET"]);
+    dir.run_wavetank(&format!("{sweep} --new-only"))
+        .assert_exit_and_phrases(3, &["with a new cause", "crashes in `set`"]);
+}
+
+#[test]
+fn a_build_that_always_crashes_does_not_forget_other_failures() {
+    let dir = TestDir::new("causes_broken");
+    let line = r#"{"format":2,"scenario":"store","class":"safety","check":"acked_durable","code":"lost_write"}"#;
+    dir.write_file("known.jsonl", line);
+    build_store(&dir, &["CRASH_IN_SET"]);
+    dir.run_wavetank("sweep store.toml --seeds 0..1 --known known.jsonl --remember")
+        .assert_exit_and_phrases(3, &[]);
+    assert!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap().contains("lost_write"));
 }

@@ -75,12 +75,12 @@ fn a_swarm_that_no_shard_has_reached_is_missed() {
 fn a_storm_is_merged_on_a_machine_that_lacks_its_scenario() {
     let dir = TestDir::new("fleet_storm");
     build_store(&dir, &[]);
-    let storm = "storm --speaks redis --port 6379 --duration 200ms --seeds 0..2 --search=sites.txt";
+    let storm = "storm --speaks redis --port 6379 --duration 200ms --seeds 0..2 --search=sites.txt --save gone.toml";
     for shard in 1..=2 {
         dir.run_wavetank(&format!("{storm} --shard {shard}/2 --out s/{shard} -- ./store"))
             .assert_exit_and_phrases(0, &[]);
     }
-    fs::remove_dir_all(dir.0.join("state")).unwrap();
+    fs::remove_file(dir.0.join("gone.toml")).unwrap();
     dir.run_wavetank("merge s/1 s/2 --out all --search=sites.txt")
         .assert_exit_and_phrases(0, &["2 seeds passed"]);
     assert!(dir.0.join("sites.txt").exists());

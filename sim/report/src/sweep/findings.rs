@@ -124,7 +124,9 @@ impl CiReporter {
         let is_complete = is_sample
             && seeds.explicit_seeds.is_none()
             && !result.tally.has_time_budget
-            && result.tally.seed_count == seeds.count();
+            && result.tally.seed_count == seeds.count()
+            // A build that mostly crashes has not shown that the older failures are gone.
+            && 2 * result.tally.ended_early_count <= result.tally.seed_count;
         let updates = self.files.updates_known_failures && !result.is_of_other_build();
         if let Some(path) = self.files.known_failures.as_ref().filter(|_| updates) {
             let mut known = KnownFailures::read(path)?;

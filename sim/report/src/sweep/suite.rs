@@ -15,6 +15,8 @@ use crate::text::format_thousands;
 
 /// The maximum number of seeds listed per failure kind.
 const LISTED_SEEDS_MAX: usize = 10;
+const OTHER_BUILD_WARNING: &str =
+    "these results are of another build, and say nothing about this one\n";
 /// The maximum number of failure kinds reported. GitHub limits a step summary to 1 MiB.
 pub const FAILURE_KINDS_MAX: usize = 100;
 /// The maximum length of a failure message, in characters.
@@ -130,6 +132,7 @@ impl ScenarioSweepReport {
                 .clone()
                 .into_iter()
                 .chain(summary.describe_early_end())
+                .chain(result.build_mismatch.iter().map(|_| OTHER_BUILD_WARNING.to_string()))
                 .collect(),
             verdict: summary.verdict_label().1,
             passed_seed_count: tally.passed_count(),

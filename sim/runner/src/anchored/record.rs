@@ -8,7 +8,7 @@ use host::internal::minimise::minimise;
 use seed::Time;
 use seed::history::Trace;
 use seed::internal::{
-    Anchor, Anchors, ReachedSite, RunError, SiteAnchor, SiteKind, site_stem, with_visits,
+    Anchor, Anchors, BootStage, ReachedSite, RunError, SiteAnchor, SiteKind, site_stem, with_visits,
 };
 use seed::outcome::OutcomeWithEvidence;
 use seed::plan::{FiredFault, Plan};
@@ -20,7 +20,7 @@ use super::search::{ROUND_SIZE, has_held, is_expected, run_round};
 use super::variation::{RequiredSite, SeenSites, Subject, node_index};
 use crate::parallel::ShouldStopFn;
 use crate::replayer::{Replayer, WORK_PER_SECOND, work_of};
-use crate::root_cause::examine;
+use crate::root_cause::{examine, files_of};
 use crate::sweep::default_seed_timeout;
 
 /// The work for dropping the faults that the failure does not need, and that for each stage of trials.
@@ -135,6 +135,7 @@ fn find_anchors(
     Ok(Some(Anchors {
         by_fault,
         known_sites: seen.stem_ids().collect(),
+        files: files_of(run.sites.iter().flatten().filter(|it| it.stage == BootStage::Serving)),
         trial_count: trials.at_site.count + trials.by_time.count,
         hit_count: trials.hit_count(),
         cause,

@@ -23,6 +23,8 @@ use crate::shrink::FailureIdentity;
 
 pub(super) const ROUND_SIZE: u64 = 4;
 const RUNS_MIN: u64 = 16;
+/// An edit may lower the rate of faults that depend on no site by much more than half.
+const TIMED_RUNS_MIN: u64 = 64;
 const RUNS_MAX: u64 = 600;
 /// No round starts after this much work, once `RUNS_MIN` runs are done.
 const WORK_MAX: u64 = 30 * WORK_PER_SECOND;
@@ -44,6 +46,8 @@ pub struct SearchReport {
     pub excused: u64,
     /// The site that the failure depends on, if no run has reached it.
     pub missing_site: Option<String>,
+    /// The files of the failing run that no run has changed, if that leaves its situation in doubt.
+    pub missing_files: Vec<String>,
     /// The new sites at which its fault fired instead.
     pub replaced_by: BTreeSet<String>,
 }
@@ -57,6 +61,12 @@ impl fmt::Display for SearchReport {
         }
         let times = host::human::count_with_noun(*reached, "times");
         match missing_site {
+            _ if !self.missing_files.is_empty() => write!(
+                formatter,
+                "no longer reaches its situation: none of {runs} runs changed `{}`. If that file is gone \
+                 for good, remove it from `files` in the plan; otherwise change the test so that it is written",
+                self.missing_files.join("` or `")
+            ),
             None if *reached > 0 => write!(formatter, "reached the situation {times} and held"),
             Some(site) if *reached > 0 => write!(
                 formatter,
@@ -142,7 +152,10 @@ impl AnchoredSearch<'_> {
         let mut report = SearchReport::default();
         let mut replaced_count = 0;
         let mut other_failure = None;
-        let runs_max = run_count(self.anchors);
+        let required =
+            self.anchors.by_fault.values().flat_map(|it| &it.site).find(|it| it.is_required);
+        let is_timed = required.is_none() && !self.anchors.by_fault.is_empty();
+        let runs_max = run_count(self.anchors).max(if is_timed { TIMED_RUNS_MIN } else { 0 });
         while report.runs < runs_max && (report.runs < RUNS_MIN || replayer.work() < WORK_MAX) {
             let round = run_round(&replayer, subject, report.runs, &mut seen, self.jobs)?;
             for (variation, run) in round {
@@ -180,14 +193,17 @@ impl AnchoredSearch<'_> {
                 }
             }
         }
-        let required =
-            self.anchors.by_fault.values().flat_map(|it| &it.site).find(|it| it.is_required);
         report.missing_site =
             required.filter(|it| seen.alike(&it.name).is_empty()).map(|it| it.name.clone());
         if report.missing_site.is_some() {
             report.reached = replaced_count;
         } else {
             report.replaced_by.clear();
+        }
+        // Without a site that the failure is known to depend on, any of its files may be the one.
+        if report.reached > 0 && (required.is_none() || report.missing_site.is_some()) {
+            report.missing_files = seen.missing_files(self.anchors);
+            report.reached = if report.missing_files.is_empty() { report.reached } else { 0 };
         }
         report.has_failed = other_failure.is_some();
         let outcome = match other_failure {

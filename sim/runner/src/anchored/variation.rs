@@ -13,7 +13,7 @@ use seed::branch::Branch;
 use seed::draw::RandomStreams;
 use seed::history::Trace;
 use seed::internal::{
-    Anchor, Anchors, FinalLoss, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId,
+    Anchor, Anchors, BootStage, FinalLoss, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId,
     groups_by_host, site_stem,
 };
 use seed::outcome::FailureClass;
@@ -22,6 +22,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 use super::roles::{entries_of, is_bound_to_role};
+use crate::root_cause::files_of;
 
 /// The first variations follow the anchors as they were recorded, in two ways.
 const PLAIN_VARIATIONS: u64 = 2;
@@ -30,20 +31,30 @@ const FIRST_FAULT_SLACK_NS: Time = 300_000_000;
 /// A fault may follow its site by this much more than twice its recorded delay.
 const DELAY_SLACK_NS: Time = 100_000;
 
-/// The sites that runs of this build have reached, with the most visits in one run.
+/// The sites that runs of this build have reached, by name.
 #[derive(Default)]
-pub(super) struct SeenSites(BTreeMap<String, u64>);
+pub(super) struct SeenSites(BTreeMap<String, ReachedSite>);
 
 impl SeenSites {
     pub fn add(&mut self, sites: &[ReachedSite]) {
         for site in sites {
-            let visits = self.0.entry(site.name.clone()).or_default();
-            *visits = site.visits.max(*visits);
+            self.0.entry(site.name.clone()).or_insert_with(|| site.clone());
         }
     }
 
     pub fn stem_ids(&self) -> impl Iterator<Item = SiteId> {
         self.0.keys().map(|name| SiteId::of(&site_stem(name)))
+    }
+
+    /// The files of the failing run that this build has not changed, unless as many are new: those are renamed.
+    pub fn missing_files(&self, anchors: &Anchors) -> Vec<String> {
+        let files = files_of(self.0.values());
+        let is_known =
+            |it: &&ReachedSite| anchors.known_sites.contains(&SiteId::of(&site_stem(&it.name)));
+        let serving = files_of(self.0.values().filter(|it| it.stage == BootStage::Serving));
+        let new_count = serving.difference(&files_of(self.0.values().filter(is_known))).count();
+        let missing: Vec<String> = anchors.files.difference(&files).cloned().collect();
+        if missing.len() > new_count { missing } else { Vec::new() }
     }
 
     /// The sites with the same stem as `name`.
@@ -325,7 +336,10 @@ fn gap_to(
         } else {
             0
         };
-        return (anchor.offset_ns + slack_ns, 0);
+        // What the fault had met may now come earlier, too.
+        let percent =
+            if !keeps_times && choices.deviates(20) { choices.rng.between(40, 100) } else { 100 };
+        return (anchor.offset_ns - anchor.offset_ns / 100 * (100 - percent) + slack_ns, 0);
     };
     let ended = earlier.iter().filter(|span| span.has_ended_by(anchor.offset_ns));
     let ends =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use seed::internal::{FailureCause, FaultFamily, site_stem};
+use seed::internal::{FailureCause, FaultFamily, ReachedSite, SiteKind, site_stem};
 use seed::outcome::OutcomeWithEvidence;
 
 use crate::sweep::known::FailureKindKey;
@@ -14,12 +14,16 @@ pub enum Difference {
     Operation,
     /// In the file.
     File,
-    /// One needs a fault that the other does not.
+    /// One needs a fault that the other does not, or they crash in different functions.
     Faults,
 }
 
 /// Returns `None` if nothing tells the causes apart.
 pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference> {
+    let differ = |a: &Option<String>, b: &Option<String>| a.is_some() && b.is_some() && a != b;
+    if differ(&one.crashed_in, &other.crashed_in) {
+        return Some(Difference::Faults);
+    }
     if has_same_window(one, other) {
         return None;
     }
@@ -36,7 +40,6 @@ pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference
     if files.iter().all(|it| !it.is_empty()) && !files[0].iter().any(|it| files[1].contains(it)) {
         return Some(Difference::File);
     }
-    let differ = |a: &Option<String>, b: &Option<String>| a.is_some() && b.is_some() && a != b;
     let differs = differ(&one.dropped, &other.dropped)
         || differ(&one.lost, &other.lost)
         || one.site != other.site && one.may_need.is_empty() && other.may_need.is_empty();
@@ -50,14 +53,50 @@ pub(crate) fn may_have_become(
     cause: &FailureCause,
     run: &OutcomeWithEvidence,
 ) -> bool {
-    let has_file = |operation: &String| {
-        run.sites.iter().flatten().any(|it| file_of(&site_stem(&it.name)) == file_of(operation))
-    };
-    let is_renamed = !recorded.dropped.iter().chain(&recorded.site).all(has_file);
-    match difference(&FailureCause { lost: None, ..recorded.clone() }, cause) {
+    let files = files_of(run.sites.iter().flatten());
+    let is_renamed = recorded.dropped.iter().chain(&recorded.site).any(|it| !has_file(&files, it));
+    // A function may have been renamed too, and one bug loses several kinds of operation.
+    match difference(&FailureCause { lost: None, crashed_in: None, ..recorded.clone() }, cause) {
         None => true,
         Some(Difference::Operation | Difference::File) => is_renamed,
         Some(Difference::Faults) => false,
+    }
+}
+
+/// The files that were changed at `sites`, as causes name them.
+pub(crate) fn files_of<'a>(sites: impl IntoIterator<Item = &'a ReachedSite>) -> BTreeSet<String> {
+    let changes =
+        sites.into_iter().filter(|it| matches!(it.kind, SiteKind::Write | SiteKind::Metadata));
+    changes.map(|it| file_of(&site_stem(&it.name)).to_string()).collect()
+}
+
+fn has_file(files: &BTreeSet<String>, operation: &str) -> bool {
+    let file = file_of(operation).trim_start_matches('/');
+    // A change of a directory is lost under the name of the directory.
+    file == "." || files.iter().any(|it| it == file || it.starts_with(&format!("{file}/")))
+}
+
+/// The files of two builds.
+#[derive(Clone, Copy)]
+pub(crate) struct FilesOfBuilds<'a> {
+    pub before: &'a BTreeSet<String>,
+    pub now: &'a BTreeSet<String>,
+}
+
+impl FilesOfBuilds<'_> {
+    /// `known` with the names of `cause`, where the same operation has moved from a file that is gone to a new one.
+    pub fn follow_renames(self, known: &FailureCause, cause: &FailureCause) -> FailureCause {
+        let follow = |old: &Option<String>, new: &Option<String>| {
+            let is_renamed = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
+                old.split(' ').next() == new.split(' ').next()
+                    && has_file(self.before, old)
+                    && !has_file(self.now, old)
+                    && !has_file(self.before, new)
+            });
+            if is_renamed { new.clone() } else { old.clone() }
+        };
+        let dropped = follow(&known.dropped, &cause.dropped);
+        FailureCause { dropped, site: follow(&known.site, &cause.site), ..known.clone() }
     }
 }
 
@@ -103,10 +142,9 @@ impl Symptom<'_> {
 
 /// Whether `one` needs a family of faults without which `other` has failed.
 fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
-    let is_faultless = other.needs.is_empty() && other.may_need.is_empty();
     one.needs.iter().any(|family| match family {
         // Nearly every fault also delays something.
-        FaultFamily::Delay | FaultFamily::Other => is_faultless,
+        FaultFamily::Delay | FaultFamily::Other => other.needs_no_fault(),
         _ => !other.needs.contains(family) && !other.may_need.contains(family),
     })
 }

@@ -39,8 +39,8 @@ pub(super) struct Faults {
 pub(super) struct Examination<'a> {
     pub replayer: &'a Replayer<'a>,
     pub scenario: &'a Arc<Scenario>,
-    options: &'a Options,
-    failure: &'a OutcomeWithEvidence,
+    pub options: &'a Options,
+    pub failure: &'a OutcomeWithEvidence,
 }
 
 /// Returns the cause of `failure`, which is a run of `scenario` with `options`.
@@ -53,7 +53,11 @@ pub(crate) fn examine(
     let examination = Examination { replayer, scenario, options, failure };
     let kind = failure.evidence.violation_kind.as_ref();
     let lost = kind.and_then(|kind| kind.lost_operation.clone());
-    let mut cause = FailureCause { lost, ..FailureCause::default() };
+    let mut cause = FailureCause {
+        lost,
+        crashed_in: examination.crashing_function()?,
+        ..FailureCause::default()
+    };
     let mut faults = examination.faults_before_failure();
     if examination.fails(&Faults { planned: Vec::new(), last: FinalFault::None })? {
         return Ok(cause);

@@ -21,6 +21,8 @@ const SIGNIFICANCE: f64 = 0.05;
 enum Trait {
     Needs(FaultFamily),
     NeedsAnyFault,
+    /// A bug that needs no fault also has runs that only fail with theirs, so only `true` can be new.
+    FailsWithoutFaults,
     DroppedFile,
     DroppedOperation,
     Site,
@@ -35,12 +37,13 @@ enum Value<'a> {
 
 impl Trait {
     /// Delays and other faults are left out, because nearly every fault can stand in for them.
-    const ALL: [Trait; 9] = [
+    const ALL: [Trait; 10] = [
         Trait::Needs(FaultFamily::PowerLoss),
         Trait::Needs(FaultFamily::Restart),
         Trait::Needs(FaultFamily::DiskError),
         Trait::Needs(FaultFamily::Clock),
         Trait::NeedsAnyFault,
+        Trait::FailsWithoutFaults,
         Trait::DroppedFile,
         Trait::DroppedOperation,
         Trait::Site,
@@ -54,6 +57,7 @@ impl Trait {
                 .then(|| Value::Flag(cause.needs.contains(&family))),
             Trait::NeedsAnyFault => (cause.may_need.is_empty() || !cause.needs.is_empty())
                 .then_some(Value::Flag(!cause.needs.is_empty())),
+            Trait::FailsWithoutFaults => Some(Value::Flag(cause.needs_no_fault())),
             Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
             Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
             Trait::Site => (cause.needs.contains(&FaultFamily::Restart))
@@ -64,8 +68,18 @@ impl Trait {
 
     /// Whether one bug seldom has several values.
     fn is_strong(self) -> bool {
-        matches!(self, Trait::Needs(_) | Trait::NeedsAnyFault | Trait::DroppedFile)
+        matches!(
+            self,
+            Trait::Needs(_) | Trait::NeedsAnyFault | Trait::FailsWithoutFaults | Trait::DroppedFile
+        )
     }
+}
+
+/// How many seeds one examined failure stands for, in the earlier sweep and in this one.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SeedsPerFailure {
+    pub before: f64,
+    pub now: f64,
 }
 
 /// Whether `cause`, one of the examined causes `now`, is unlike the `known` ones, each with its count.
@@ -73,9 +87,13 @@ pub(crate) fn is_novel(
     cause: &FailureCause,
     now: &[&FailureCause],
     known: &[(&FailureCause, u64)],
+    seeds: SeedsPerFailure,
 ) -> bool {
     let is_new_trait = |tested: Trait| {
         let Some(value) = tested.of(cause) else { return false };
+        if matches!(tested, Trait::FailsWithoutFaults) && !cause.needs_no_fault() {
+            return false;
+        }
         let earlier: Vec<_> =
             known.iter().filter_map(|(it, count)| Some((tested.of(it)?, *count))).collect();
         if earlier.is_empty() || earlier.iter().any(|(it, _)| *it == value) {
@@ -90,11 +108,27 @@ pub(crate) fn is_novel(
         // A bug that has shown several values may have more, as with a file for each key.
         let is_unanimous = earlier.iter().all(|(it, _)| *it == earlier[0].0);
         let count_min = if frequency.failed > 1 { KNOWN_COUNT_MIN } else { UNANIMOUS_COUNT_MIN };
-        tested.is_strong() && is_unanimous && before.seeds >= count_min
+        // A rare known bug has few examples, but all the seeds that passed lacked the trait too.
+        let of_seeds = |it: Frequency, factor: f64| Frequency {
+            seeds: (it.seeds as f64 * factor.max(1.0)) as u64,
+            ..it
+        };
+        let p_value_of_seeds =
+            of_seeds(frequency, seeds.now).p_value(of_seeds(before, seeds.before));
+        tested.is_strong()
+            && is_unanimous
+            && (before.seeds >= count_min || p_value_of_seeds <= SIGNIFICANCE)
             || frequency.p_value(before) <= SIGNIFICANCE
     };
-    !known.iter().any(|(it, _)| has_same_window(it, cause))
-        && Trait::ALL.into_iter().any(is_new_trait)
+    // As with the file of a panic, one example is enough.
+    let functions: Vec<_> = known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
+    let crashes_elsewhere = cause
+        .crashed_in
+        .as_ref()
+        .is_some_and(|it| !functions.is_empty() && !functions.contains(&it));
+    crashes_elsewhere
+        || !known.iter().any(|(it, _)| has_same_window(it, cause))
+            && Trait::ALL.into_iter().any(is_new_trait)
 }
 
 #[cfg(test)]
@@ -103,6 +137,24 @@ mod tests {
 
     fn cause(text: &str) -> FailureCause {
         serde_json::from_str(text).unwrap()
+    }
+
+    fn is_novel(
+        cause: &FailureCause,
+        now: &[&FailureCause],
+        known: &[(&FailureCause, u64)],
+    ) -> bool {
+        super::is_novel(cause, now, known, SeedsPerFailure::default())
+    }
+
+    #[test]
+    fn a_rare_and_vague_known_failure_does_not_excuse_a_common_one_without_faults() {
+        let vague = cause(r#"{"may_need": ["power_loss", "restart"]}"#);
+        let calm = cause("{}");
+        let now = [&calm, &calm, &calm, &calm, &calm, &vague, &vague];
+        let seeds = SeedsPerFailure { before: 70.0, now: 10.0 };
+        assert!(super::is_novel(&calm, &now, &[(&vague, 1)], seeds));
+        assert!(!is_novel(&vague, &now, &[(&calm, 30)]));
     }
 
     #[test]

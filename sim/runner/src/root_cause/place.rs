@@ -1,13 +1,17 @@
-//! Where a failure's faults do their harm: the operation that a power loss drops, and the site that a
-//! fault must follow.
+//! Where a failure's faults do their harm: the operation that a power loss drops, the site that a
+//! fault must follow, and the function that crashes.
 
 use std::path::Path;
 use std::sync::Arc;
 
+use events::fatal_output::innermost_own_frame;
 use filesystem::Loss;
 use filesystem::crash::{Cause, Probe, Reducer};
+use host::internal::StackFrame;
 use seed::Time;
-use seed::internal::{FaultFamily, RunError, SiteKind, path_pattern, site_stem, with_visits};
+use seed::internal::{
+    DeathCause, FaultFamily, RunError, SiteKind, path_pattern, site_stem, with_visits,
+};
 
 use super::examine::{Examination, Faults};
 
@@ -17,6 +21,26 @@ const LOSS_REPLAYS_MAX: usize = 12;
 const SHIFTS_NS: [Time; 2] = [7_000_000, 31_000_000];
 
 impl Examination<'_> {
+    /// A sweep takes no backtraces, so all crashes with one signal are of one kind.
+    pub fn crashing_function(&self) -> Result<Option<String>, RunError> {
+        let cause = self.failure.evidence.death.as_ref().map(|death| &death.cause);
+        if !matches!(cause, Some(DeathCause::Signal { is_crash: true, .. })) {
+            return Ok(None);
+        }
+        #[cfg(feature = "full")]
+        let backtraces = Some(Arc::new(programs::DebugOptions::default()) as _);
+        #[cfg(not(feature = "full"))]
+        let backtraces = None;
+        let run = self.replayer.run_attached(self.scenario, self.options, backtraces)?;
+        let frames = run.evidence.death.map(|death| death.frames).unwrap_or_default();
+        Ok(match innermost_own_frame(&frames) {
+            Some(StackFrame::Source { function, .. } | StackFrame::Symbol { function, .. }) => {
+                Some(function.clone())
+            }
+            Some(StackFrame::Address(_)) | None => None,
+        })
+    }
+
     /// The first of the operations without whose loss the run passes.
     pub fn dropped_operation(&self, faults: &Faults) -> Result<Option<String>, RunError> {
         let (scenario, options) = self.inputs(faults);

@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::parallel::ShouldStopFn;
 use crate::replayer::{Replayer, WORK_PER_SECOND};
 use crate::result::SeedResult;
-use crate::root_cause::{FailureCause, examine, later_violations};
+use crate::root_cause::{FailureCause, examine, files_of, later_violations};
 use crate::session::Session;
 
 /// An examination takes about this many replays.
@@ -35,6 +35,8 @@ pub(crate) struct ExaminedRun {
     pub cause: FailureCause,
     /// The other checks that the run violates.
     pub also_violated: BTreeSet<String>,
+    /// The files that the run has changed.
+    pub files: BTreeSet<String>,
     pub work: u64,
 }
 
@@ -47,7 +49,12 @@ impl ExaminedRun {
     ) -> Result<ExaminedRun, RunError> {
         let cause = examine(replayer, scenario, options, run)?;
         let also_violated = later_violations(replayer, scenario, options, run)?;
-        Ok(ExaminedRun { cause, also_violated, work: replayer.work() })
+        Ok(ExaminedRun {
+            cause,
+            also_violated,
+            files: files_of(run.sites.iter().flatten()),
+            work: replayer.work(),
+        })
     }
 }
 

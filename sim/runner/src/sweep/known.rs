@@ -1,6 +1,6 @@
 //! The file of known failures, which has one JSON object per line.
 //!
-//! - Format 3: format 2 with `causes` and `swarm_of`. A line that needs neither is written in format 2,
+//! - Format 3: format 2 with `causes`, `files`, `absent_in` and `swarm_of`. A line that needs none is written in format 2,
 //!   and stands for every cause of its kind.
 //! - Format 2: `{format, scenario, class, check, code, place, also, frequency}`.
 //! - Format 1, without `format`: `{scenario, class, check, place}`, where `place` is the start of the
@@ -89,6 +89,12 @@ pub(super) struct KnownFailure {
     pub swarm_of: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     causes: Vec<KnownCause>,
+    /// The files that the examined runs changed, if a cause names one. They tell a renamed file from another.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub files: BTreeSet<String>,
+    /// The seeds of the samples since then, none of which had the failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    absent_in: Option<u64>,
 }
 
 impl KnownFailure {
@@ -106,6 +112,8 @@ impl KnownFailure {
             frequency: None,
             swarm_of: None,
             causes: Vec::new(),
+            files: BTreeSet::new(),
+            absent_in: None,
         }
     }
 
@@ -138,6 +146,7 @@ impl KnownFailure {
             }
         }
         self.also.extend(earlier.also);
+        self.files.extend(earlier.files);
         if !is_sample {
             self.frequency = earlier.frequency.or(self.frequency);
         }
@@ -189,7 +198,8 @@ impl KnownFailures {
         self.entries.retain(|key, _| key.scenario != scenario);
     }
 
-    /// Removes the failures of a scenario that a sample of `seed_count` seeds would have shown.
+    /// Removes the failures of a scenario that a sample of `seed_count` seeds would have shown, together with
+    /// the earlier samples that lacked them.
     pub(super) fn forget_absent(
         &mut self,
         scenario: &str,
@@ -197,10 +207,14 @@ impl KnownFailures {
         is_present: impl Fn(&FailureKindKey) -> bool,
     ) {
         self.entries.retain(|key, entry| {
-            let frequency = entry.as_ref().and_then(|entry| entry.frequency);
-            let rate = frequency.map_or(0.0, |it| it.failed as f64 / it.seeds.max(1) as f64);
-            let is_expected = rate * seed_count as f64 >= EXPECTED_COUNT_TO_FORGET;
-            key.scenario != scenario || !is_expected || is_present(key)
+            let is_absent = key.scenario == scenario && !is_present(key);
+            let Some(entry) = entry.as_mut().filter(|_| is_absent) else { return true };
+            let Some(Frequency { failed, seeds }) = entry.frequency else { return true };
+            let absent_in = seed_count.saturating_add(entry.absent_in.unwrap_or(0));
+            entry.absent_in = (entry.format == FORMAT).then_some(absent_in);
+            // Only an aimed run may have had it.
+            let rate = failed.max(1) as f64 / seeds.max(1) as f64;
+            rate * (absent_in as f64) < EXPECTED_COUNT_TO_FORGET
         });
     }
 
@@ -247,15 +261,30 @@ impl KnownFailures {
         self.entries.get(key).and_then(Option::as_ref).map_or(&[], |entry| &entry.causes)
     }
 
+    pub(super) fn files_of(&self, key: &FailureKindKey) -> BTreeSet<String> {
+        self.entries.get(key).into_iter().flatten().flat_map(|it| it.files.clone()).collect()
+    }
+
     /// Whether a known failure of another kind in the same scenario looks like the same bug.
     pub(super) fn explains_other_kind(&self, symptom: Symptom<'_>, cause: &FailureCause) -> bool {
+        // A vague cause fits any other. It explains neither a failure without faults, nor one that
+        // the causes of its own kind do not.
+        let has_own_causes = !self.causes_of(symptom.kind).is_empty();
+        let can_explain = |known: &&KnownCause| {
+            (known.cause.needs_no_fault() || !cause.needs_no_fault())
+                && (!has_own_causes || known.cause.needs == cause.needs)
+        };
         let mut entries =
             self.entries.iter().filter_map(|(key, entry)| Some((key, entry.as_ref()?)));
         entries.any(|(kind, entry)| {
             let known = Symptom { kind, also_violated: &entry.also };
             kind.scenario == symptom.kind.scenario
                 && kind != symptom.kind
-                && entry.causes.iter().any(|it| symptom.is_one_bug(cause, known, &it.cause))
+                && entry
+                    .causes
+                    .iter()
+                    .filter(can_explain)
+                    .any(|it| symptom.is_one_bug(cause, known, &it.cause))
         })
     }
 

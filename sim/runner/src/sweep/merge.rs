@@ -34,6 +34,7 @@ use crate::program_files::ProgramFiles;
 use crate::result_store::add_checksum;
 use crate::saved_plans::{self, PlanReplaySettings};
 use crate::session::Session;
+use crate::text::quote_toml_string;
 use crate::{costs, json};
 pub use layout::{Merge, plan_merges};
 use lines::MergedLines;
@@ -151,8 +152,15 @@ impl Merge {
         let Some(text) = self.dirs.iter().find_map(|dir| read(&dir.join(&copy))) else {
             return Ok(());
         };
+        let original = Path::new(&run_spec.scenario);
+        let is_present = read(original).as_ref() == Some(&text);
+        // The program is beside the original, not beside the copy.
+        let absolute =
+            std::path::absolute(original).map_err(|error| Error::io(original, &error))?;
+        let here = quote_toml_string(&absolute.parent().unwrap_or(&absolute).to_string_lossy());
+        let text = text.replace("\"{here}", here.strip_suffix('"').unwrap_or(&here));
         let restored = directory::store_scenario_copy(&self.out, Path::new(name), &text)?;
-        if read(run_spec.scenario.as_ref()) != Some(text) {
+        if !is_present {
             run_spec.scenario = restored.display().to_string();
         }
         Ok(())

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use host::text::shell_quote;
 use seed::check::PropertyKind;
 use seed::history::Trace;
-use seed::internal::{StoredCosts, charges_computation, costs_of_seed, with_costs};
+use seed::internal::{StoredCosts, charges_computation, costs_of_seed, with_costs, with_sites};
 use seed::outcome::{FaultTally, OutcomeWithEvidence, Verdict};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -184,19 +184,23 @@ impl LoadedRunSpec {
     ) -> SeedResult {
         let options = Options { seed, perturbed: request.is_rerun, ..self.options.clone() };
         let started_at = Instant::now();
-        let (run, branches) =
-            match branch::explore_with_evidence(scenario, session.registry, &options) {
-                Ok(explored) => explored,
-                Err(why) => {
-                    return SeedResult::not_run(
-                        &self.scenario.name,
-                        seed,
-                        Verdict::Unknown,
-                        None,
-                        &why,
-                    );
-                }
-            };
+        let recording = request.examines.then(|| Arc::new(with_sites(scenario, None)));
+        let (run, branches) = match branch::explore_with_evidence(
+            recording.as_ref().unwrap_or(scenario),
+            session.registry,
+            &options,
+        ) {
+            Ok(explored) => explored,
+            Err(why) => {
+                return SeedResult::not_run(
+                    &self.scenario.name,
+                    seed,
+                    Verdict::Unknown,
+                    None,
+                    &why,
+                );
+            }
+        };
         let mut result = SeedResult::of(&run);
         if request.examines && run.outcome.class.is_some() {
             let timeout = REPLAY_TIMEOUT_MIN + REPLAY_TIMEOUT_FACTOR * started_at.elapsed();

@@ -144,6 +144,8 @@ pub struct FailuresOfKind {
     /// The failures that can be examined for their cause, and those that were.
     candidates: Vec<Candidate>,
     examined: Vec<ExaminedFailure>,
+    /// The files that the examined runs have changed.
+    files: BTreeSet<String>,
 }
 
 /// How often a `sometimes` check was reached.
@@ -251,6 +253,9 @@ pub struct SweepTally {
     pub unexercised_checks: Option<BTreeSet<String>>,
     /// The seeds that a known failure ended early, so that it may have hidden others.
     pub hidden_by_known_count: u64,
+    /// The seeds that any failure ended early.
+    #[doc(hidden)]
+    pub ended_early_count: u64,
     /// The sites and the aimed runs of a search.
     #[doc(hidden)]
     pub search: SearchTally,

@@ -28,6 +28,8 @@ pub struct Anchors {
     /// The sites of the recording build, by their [stem](crate::site::site_stem). A site that is
     /// not among them may have replaced one that is.
     pub known_sites: BTreeSet<SiteId>,
+    /// The files that the failing run changed while it served. A build that lacks one may lack the situation.
+    pub files: BTreeSet<String>,
     /// How many varied runs were tried on the recording build.
     pub trial_count: u64,
     /// How many of those failed.
@@ -124,6 +126,7 @@ impl Anchors {
                 ),
             }
         }
+        anchors.files = reader.read_list("anchors", "files").into_iter().collect();
         anchors.cause = reader.doc.has_table(CAUSE_TABLE).then(|| read_cause(reader));
         Some(anchors)
     }
@@ -137,6 +140,8 @@ impl Anchors {
             self.hit_count,
             sites.join(" ")
         );
+        let files: Vec<String> = self.files.iter().map(|it| quote_toml_string(it)).collect();
+        let _ = writeln!(out, "files = [{}]", files.join(", "));
         self.cause.iter().for_each(|cause| write_cause(cause, out));
     }
 }
@@ -155,9 +160,9 @@ fn read_cause(reader: &mut SettingsReader<'_>) -> FailureCause {
         }
         families
     });
-    let [dropped, site, lost] =
-        ["dropped", "site", "lost"].map(|key| reader.read_scalar(CAUSE_TABLE, key));
-    FailureCause { needs, may_need, dropped, site, lost }
+    let [dropped, site, lost, crashed_in] =
+        ["dropped", "site", "lost", "crashed_in"].map(|key| reader.read_scalar(CAUSE_TABLE, key));
+    FailureCause { needs, may_need, dropped, site, lost, crashed_in }
 }
 
 fn write_cause(cause: &FailureCause, out: &mut String) {
@@ -166,8 +171,12 @@ fn write_cause(cause: &FailureCause, out: &mut String) {
         let names: Vec<_> = families.iter().map(|it| quote_toml_string(it.name())).collect();
         let _ = writeln!(out, "{key} = [{}]", names.join(", "));
     }
-    for (key, value) in [("dropped", &cause.dropped), ("site", &cause.site), ("lost", &cause.lost)]
-    {
+    for (key, value) in [
+        ("dropped", &cause.dropped),
+        ("site", &cause.site),
+        ("lost", &cause.lost),
+        ("crashed_in", &cause.crashed_in),
+    ] {
         if let Some(value) = value {
             let _ = writeln!(out, "{key} = {}", quote_toml_string(value));
         }

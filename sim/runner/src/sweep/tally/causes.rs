@@ -10,8 +10,10 @@ use super::{FailureExample, FailuresOfKind, SweepTally};
 use crate::hash::short_hash;
 use crate::replayer::work_of;
 use crate::result::SeedResult;
-use crate::root_cause::{Difference, FailureCause, Symptom, difference, is_novel};
-use crate::sweep::known::FailureKindKey;
+use crate::root_cause::{
+    Difference, FailureCause, FilesOfBuilds, SeedsPerFailure, Symptom, difference, is_novel,
+};
+use crate::sweep::known::{FailureKindKey, Frequency};
 
 /// The most failures of one kind from which a sample is drawn.
 const CANDIDATES_MAX: usize = 2_000;
@@ -125,6 +127,7 @@ impl SweepTally {
         if let Some((failures, examined)) = failures.zip(run.examined.as_ref()) {
             let cause = examined.cause.clone();
             failures.examined.push(ExaminedFailure { example: example_of(run), cause });
+            failures.files.extend(examined.files.iter().cloned());
             failures.also_violated.extend(examined.also_violated.iter().cloned());
         }
     }
@@ -134,10 +137,25 @@ impl SweepTally {
         let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
         let is_known_kind = self.known_failure_kinds.contains(key);
         let known = self.known_failures.causes_of(key);
-        let known: Vec<_> = known.iter().map(|it| (&it.cause, it.count)).collect();
+        let files =
+            FilesOfBuilds { before: &self.known_failures.files_of(key), now: &failures.files };
         let now: Vec<_> = failures.examined.iter().map(|it| &it.cause).collect();
+        let seeds = self.known_failures.frequency(key).zip(self.frequency(failures));
+        let seeds = seeds.map_or_else(SeedsPerFailure::default, |(before, current)| {
+            // The failures of aimed runs are examined too, but have no frequency.
+            let per_failure = |it: Frequency, examined: u64| {
+                it.seeds as f64 / it.failed.max(examined).max(1) as f64
+            };
+            SeedsPerFailure {
+                before: per_failure(before, known.iter().map(|it| it.count).sum()),
+                now: per_failure(current, now.len() as u64),
+            }
+        });
         let is_new = |failure: &ExaminedFailure| {
-            (!is_known_kind || is_novel(&failure.cause, &now, &known))
+            let renamed: Vec<_> =
+                known.iter().map(|it| files.follow_renames(&it.cause, &failure.cause)).collect();
+            let known: Vec<_> = renamed.iter().zip(known.iter().map(|it| it.count)).collect();
+            (!is_known_kind || is_novel(&failure.cause, &now, &known, seeds))
                 && !self.known_failures.explains_other_kind(symptom, &failure.cause)
         };
         failures.examined.iter().map(is_new).collect()

@@ -56,6 +56,7 @@ impl SweepTally {
         }
         let is_known = self.known_failure_kinds.contains(&key);
         let is_complete = run.details.as_ref().is_some_and(|details| details.complete);
+        self.ended_early_count += u64::from(!is_complete);
         self.hidden_by_known_count += u64::from(is_known && !is_complete);
         if self.listed_failures.len() < LISTED_FAILURES_MAX && !(self.fail_on_new_only && is_known)
         {
@@ -77,6 +78,7 @@ impl SweepTally {
             first_example: example.clone(),
             candidates: Vec::new(),
             examined: Vec::new(),
+            files: BTreeSet::new(),
             kind,
             also_violated: BTreeSet::new(),
             exit_code,
@@ -98,7 +100,7 @@ impl SweepTally {
     }
 
     /// How often the sweep had a kind of failure, if its seeds are a representative sample.
-    fn frequency(&self, failures: &FailuresOfKind) -> Option<Frequency> {
+    pub(super) fn frequency(&self, failures: &FailuresOfKind) -> Option<Frequency> {
         let fresh = failures.seeds.iter().filter(|seed| self.search.aimed_run(**seed).is_none());
         let frequency = Frequency { failed: fresh.count() as u64, seeds: self.fresh_count() };
         (!self.is_biased_sample).then_some(frequency)
@@ -149,7 +151,11 @@ impl SweepTally {
         let is_sample = is_sample && !self.is_biased_sample;
         if is_sample {
             let is_present = |key: &FailureKindKey| self.failures_by_kind.contains_key(key);
-            known.forget_absent(scenario, self.fresh_count(), is_present);
+            known.forget_absent(
+                scenario,
+                self.fresh_count().saturating_sub(self.ended_early_count),
+                is_present,
+            );
         }
         for (key, failures) in &self.failures_by_kind {
             let mut failure = KnownFailure::new(key, &failures.kind);
@@ -157,6 +163,13 @@ impl SweepTally {
             failure.frequency = self.frequency(failures);
             failure.swarm_of.clone_from(&self.swarm_of);
             failures.examined.iter().for_each(|it| failure.add_cause(it.cause.clone(), 1));
+            if failures
+                .examined
+                .iter()
+                .any(|it| it.cause.dropped.is_some() || it.cause.site.is_some())
+            {
+                failure.files.clone_from(&failures.files);
+            }
             known.add(failure, is_sample);
         }
     }
