@@ -13,7 +13,8 @@ mod roles;
 mod search;
 mod variation;
 
-pub use record::{AnchoredPlan, anchor_failure};
+pub use crate::anchored_plan::AnchoredPlan;
+pub use record::anchor_failure;
 pub use replay::PlanSearch;
 pub use search::SearchReport;
 pub(crate) use search::{AnchoredSearch, SearchOutcome};

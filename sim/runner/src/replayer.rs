@@ -11,6 +11,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use crate::external_programs::has_external_programs;
 use crate::parallel::ShouldStopFn;
 
 /// The cost of a syscall, in polls.
@@ -69,4 +70,15 @@ impl<'a> Replayer<'a> {
         self.work.fetch_add(work_of(run.outcome.polls, run.syscalls), Ordering::Relaxed);
         Ok(run)
     }
+}
+
+/// The default wall time limits of a seed, without and with external programs. The second is long
+/// because a real cluster can take minutes per seed on a slow machine, and the tracer itself
+/// detects a program that spins.
+const SEED_TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRAM_SEED_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// The wall time after which a run of `scenario` counts as hung.
+pub fn default_seed_timeout(scenario: &Scenario) -> Duration {
+    if has_external_programs(scenario) { PROGRAM_SEED_TIMEOUT } else { SEED_TIMEOUT }
 }

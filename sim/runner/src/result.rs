@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::aimed_run::AimedRun;
 use crate::external_programs::FileAccesses;
-use crate::sweep::examination::ExaminedRun;
+use crate::root_cause::ExaminedRun;
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -53,14 +53,13 @@ use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::{sanitise_file_name, write_atomically};
 use crate::origin::RunProvenance;
-use crate::parallel::run_until;
+use crate::parallel::{jobs_or_cpu_count, run_until};
 use crate::replayer::Replayer;
 use crate::result::SeedResult;
-use crate::root_cause::{examine, may_have_become};
+use crate::root_cause::{FailureCause, examine, may_have_become};
 use crate::seeds::Shard;
 use crate::session::{Session, save_costs_of_run};
 use crate::shrink::FailureIdentity as Kind;
-use crate::sweep::{SweepTally, WorkerConfig};
 
 /// The directory of saved plans, relative to the project root.
 const SAVED_PLANS_DIR: &str = "faults/plans";
@@ -142,8 +141,7 @@ pub fn replay_saved_plans(
     scenario: &Scenario,
     renew: bool,
 ) -> Result<Vec<PlanReplayReport>, Error> {
-    let tally = SweepTally::default();
-    let settings = PlanReplaySettings::of_sweep(&tally, &WorkerConfig::default(), scenario);
+    let settings = PlanReplaySettings::new(Duration::MAX, jobs_or_cpu_count(None), None);
     replay_saved_plans_with(
         session,
         scenario_name,
@@ -231,19 +229,24 @@ pub(crate) struct PlanReplaySettings<'a> {
     /// The wall time limit of a run.
     pub timeout: Duration,
     pub jobs: usize,
-    /// The empty tally of the sweep, which has the known failures.
-    pub tally: &'a SweepTally,
+    pub known: Option<&'a dyn KnownFailureFilter>,
+}
+
+/// The known failures of a sweep.
+pub(crate) trait KnownFailureFilter {
+    /// Whether they excuse a run with this cause, or may before that is known.
+    fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool;
 }
 
 impl<'a> PlanReplaySettings<'a> {
-    pub fn of_sweep(tally: &'a SweepTally, workers: &WorkerConfig, scenario: &Scenario) -> Self {
+    pub fn new(timeout: Duration, jobs: usize, known: Option<&'a dyn KnownFailureFilter>) -> Self {
         PlanReplaySettings {
             renews: false,
             shard: Shard::default(),
             real_failure_plan_count: 0,
-            timeout: workers.timeout_for(scenario),
-            jobs: workers.jobs,
-            tally,
+            timeout,
+            jobs,
+            known,
         }
     }
 }
@@ -352,13 +355,13 @@ impl PlanReplayer<'_> {
         // Varied runs meet other bugs too. A known one must not turn the test of a fixed one red.
         let is_excused = |replayer: &Replayer<'_>, options: &Options, run: &OutcomeWithEvidence| {
             let result = SeedResult::of(run);
-            if !settings.tally.excuses(&result, None) {
+            let Some(known) = settings.known.filter(|it| it.excuses(&result, None)) else {
                 return Ok(false);
-            }
+            };
             let cause = examine(replayer, &self.scenario, options, run)?;
             let may_be_own = self.is_expected_failure(&run.outcome)
                 && anchors.cause.as_ref().is_none_or(|own| may_have_become(own, &cause, run));
-            Ok(!may_be_own && settings.tally.excuses(&result, Some(&cause)))
+            Ok(!may_be_own && known.excuses(&result, Some(&cause)))
         };
         let search = AnchoredSearch {
             scenario: &self.scenario,

@@ -14,7 +14,7 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::anchored::AnchoredPlan;
+use crate::anchored_plan::AnchoredPlan;
 use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::costs::{attach_stored_costs, save_costs_in};

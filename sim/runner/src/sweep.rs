@@ -61,12 +61,13 @@ pub mod coverage;
 mod directory;
 mod early_end;
 mod envelope;
-pub(crate) mod examination;
+mod examination;
 mod frequency;
 pub mod kind;
 #[doc(hidden)]
 pub mod known;
 mod merge;
+mod novelty;
 mod other_build;
 mod outcome;
 mod repeated_failures;
@@ -81,6 +82,8 @@ pub mod tally;
 mod tasks;
 pub(crate) mod worker;
 
+#[doc(hidden)]
+pub use crate::replayer::default_seed_timeout;
 pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedListFile, SweepConfig};
 pub use merge::merge_sweeps;
 #[doc(hidden)]
@@ -88,8 +91,6 @@ pub use merge::{Merge, plan_merges};
 pub use other_build::BuildMismatch;
 pub use outcome::{MissingSweepPart, SweepResult};
 pub use run::{LockedSweep, Sweep, SweepHandle};
-#[doc(hidden)]
-pub use runner::default_seed_timeout;
 pub use runner::{PeakUsage, SeedIsolation, WorkerConfig};
 pub use spec::ScenarioRunSpec;
 #[doc(hidden)]

@@ -302,8 +302,8 @@ fn errors_for_broken_plans_are_golden() {
         ("comments", b"\xef\xbb\xbf# later\r\n\r\n", "contains no plan"),
         (
             "later",
-            b"[plan]\nformat = 3\ntool = \"9.1.0\"\nnew = 1\n",
-            "in format 3, written by version 9.1.0; this program reads formats 1 to 2",
+            b"[plan]\nformat = 4\ntool = \"9.1.0\"\nnew = 1\n",
+            "in format 4, written by version 9.1.0; this program reads formats 1 to 3",
         ),
     ];
     let mut log = ErrorMessageChecker::default();

@@ -11,7 +11,10 @@ const PLAN: &str = "faults/plans/store-acked_durable-1.toml";
 
 fn project(test: &str, macros: &[&str]) -> TestDir {
     let dir = TestDir::new(&format!("anchors_{test}"));
-    fs::create_dir_all(dir.0.join("faults/plans")).unwrap();
+    // The scenarios make it a project, with plans of its own.
+    ["sim/scenarios", "faults/plans"]
+        .iter()
+        .for_each(|it| fs::create_dir_all(dir.0.join(it)).unwrap());
     fs::copy(project_root().join("sim/tests/released/plan_3.toml"), dir.0.join(PLAN)).unwrap();
     build_store(&dir, macros);
     dir

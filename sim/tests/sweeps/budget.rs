@@ -74,7 +74,7 @@ fn failure_is_reported_with_its_swarm_and_the_others_still_run() {
     let dir = project("failure");
     write_variant(&dir, "major", "ci.weight = 3\ncheck.always = ['wal_bounded(1B)']");
     dir.run_wavetank("sweep store --budget 0s --failed-seeds failed.txt")
-        .assert_exit_and_phrases(1, &["run major --seed 0 store: 1 of 2 swarms passed"]);
+        .assert_exit_and_phrases(1, &["run major --seed 0", "store: 1 of 2 swarms passed"]);
     dir.run_wavetank("sweep store --seeds-from failed.txt")
         .assert_exit_and_phrases(1, &["store: 0 of 1 swarm passed, 4 seeds"]);
 }

@@ -51,7 +51,7 @@ fn plan_replays_with_its_injected_bugs_and_settings() {
     assert!(!stderr.contains(WARNING_PREFIX), "{stderr}");
 
     let (code, _, stderr) = run_wavetank(&dir, &format!("{replay} --faults-only"));
-    assert!(code == 0 && stderr.contains("did not recur"), "{stderr}");
+    assert!(code == 0 && stderr.contains("and held"), "{stderr}");
     assert_eq!(
         run_wavetank(&dir, "sweep sim/tests/scenarios/mixed.toml --plan @/p.toml --seeds 0..1").0,
         1

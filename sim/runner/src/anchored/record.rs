@@ -16,12 +16,16 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use super::roles::node_index;
 use super::search::{ROUND_SIZE, has_held, is_expected, run_round};
-use super::variation::{RequiredSite, SeenSites, Subject, node_index};
+use super::variation::{RequiredSite, SeenSites, Subject};
+use crate::anchored_plan::AnchoredPlan;
 use crate::parallel::ShouldStopFn;
+use crate::replayer::default_seed_timeout;
 use crate::replayer::{Replayer, WORK_PER_SECOND, work_of};
 use crate::root_cause::{examine, files_of};
-use crate::sweep::default_seed_timeout;
+use crate::session::Session;
+use crate::shrink::ShrinkResult;
 
 /// The work for dropping the faults that the failure does not need, and that for each stage of trials.
 const DROPPING_WORK_MAX: u64 = 3 * WORK_PER_SECOND;
@@ -44,22 +48,6 @@ const CRITICAL_SITE_BONUS: f64 = 4.0;
 /// Moments that are this close count as the same.
 const RESOLUTION_NS: Time = 20_000;
 
-/// A plan, with its anchors if it has any.
-#[derive(Clone, Debug)]
-pub struct AnchoredPlan {
-    /// What replays the recorded run exactly.
-    pub plan: Plan,
-    /// `None` for a plan in format 1 or 2.
-    pub anchors: Option<Anchors>,
-}
-
-impl AnchoredPlan {
-    /// The text of its file.
-    pub fn to_toml(&self) -> String {
-        self.plan.to_toml_with_anchors(self.anchors.as_ref())
-    }
-}
-
 /// Adds anchors to `plan`, which fails as its `[expect]` says if it is run with `options`. It gets none
 /// if `stop` ends the replays, or if they do not fail.
 pub fn anchor_failure(
@@ -74,6 +62,23 @@ pub fn anchor_failure(
     let replayer = Replayer::new(registry, stop, default_seed_timeout(scenario));
     let anchors = find_anchors(&replayer, scenario, &options, &plan, jobs);
     AnchoredPlan { plan, anchors: anchors.ok().flatten() }
+}
+
+impl ShrinkResult {
+    /// Finds the anchors of the smallest case, which its saved plan then has. `options` are those of
+    /// the seed that was shrunk.
+    #[doc(hidden)]
+    pub fn anchor(
+        &mut self,
+        session: &Session,
+        options: &Options,
+        jobs: usize,
+        stop: ShouldStopFn<'_>,
+    ) {
+        let (plan, options) = self.smallest_run(options);
+        self.anchors =
+            anchor_failure(&self.scenario, session.registry, &options, plan, jobs, stop).anchors;
+    }
 }
 
 fn find_anchors(

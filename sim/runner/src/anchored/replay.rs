@@ -12,8 +12,8 @@ use crate::changes::RunOverrides;
 use crate::error::Error;
 use crate::files::{relative_to_cwd, write_atomically};
 use crate::parallel::{ShouldStopFn, jobs_or_cpu_count};
+use crate::replayer::default_seed_timeout;
 use crate::session::Session;
-use crate::sweep::default_seed_timeout;
 
 /// The result of a search for the plan of a command line.
 #[derive(Clone, Debug)]

@@ -1,11 +1,15 @@
 //! Decides whether the faults of a run hit hosts that the scenario allows. Another host may lead than in the
 //! recorded run, and a correct system need not survive on its leader what is meant for a follower.
 
+use seed::internal::Anchors;
 use seed::outcome::OutcomeWithEvidence;
-use seed::plan::{FaultSpec, FiredFault, Selector};
+use seed::plan::{FaultSpec, FiredFault, Plan, Selector};
 use seed::scenario::Scenario;
 
-use super::variation::{Subject, node_index};
+/// 0 for `n1`, and so on.
+pub(super) fn node_index(name: &str) -> Option<usize> {
+    name.strip_prefix('n')?.parse::<usize>().ok()?.checked_sub(1)
+}
 
 /// The entry that has drawn `fault`. If it was aimed, or the scenario has changed, all those of its kind.
 pub(super) fn entries_of<'a>(scenario: &'a Scenario, fault: &FiredFault) -> Vec<&'a FaultSpec> {
@@ -37,27 +41,30 @@ pub(super) fn is_bound_to_role(scenario: &Scenario, fault: &FiredFault) -> bool 
     !entries.is_empty() && entries.iter().all(|entry| is_bound(&entry.on))
 }
 
-impl Subject<'_> {
-    /// Whether each fault of `run` that is bound to a role has hit the recorded one.
-    pub fn keeps_roles(&self, run: &OutcomeWithEvidence) -> bool {
-        let mut unmatched = self.anchors.in_order();
-        run.outcome.fired.iter().zip(&run.leaders_at_faults).all(|(fault, leader)| {
-            let position = unmatched.iter().position(|(index, _)| {
-                let recorded = &self.plan.exact[*index];
-                (&recorded.kind, recorded.origin) == (&fault.kind, fault.origin)
-            });
-            let recorded = position.map(|it| unmatched.remove(it)).and_then(|(index, anchor)| {
-                Some(self.plan.exact[index].hosts.contains(anchor.leader.as_ref()?))
-            });
-            if leader.is_none() || !is_bound_to_role(self.scenario, fault) {
-                return true;
-            }
-            let hits_leader = fault.hosts.iter().any(|host| node_index(host) == *leader);
-            let entries = entries_of(self.scenario, fault);
-            recorded.map_or_else(
-                || entries.iter().any(|entry| allows(&entry.on, hits_leader)),
-                |recorded| recorded == hits_leader,
-            )
-        })
-    }
+/// Whether each fault of `run` that is bound to a role has hit the recorded one.
+pub(super) fn keeps_roles(
+    scenario: &Scenario,
+    plan: &Plan,
+    anchors: &Anchors,
+    run: &OutcomeWithEvidence,
+) -> bool {
+    let mut unmatched = anchors.in_order();
+    run.outcome.fired.iter().zip(&run.leaders_at_faults).all(|(fault, leader)| {
+        let position = unmatched.iter().position(|(index, _)| {
+            let recorded = &plan.exact[*index];
+            (&recorded.kind, recorded.origin) == (&fault.kind, fault.origin)
+        });
+        let recorded = position.map(|it| unmatched.remove(it)).and_then(|(index, anchor)| {
+            Some(plan.exact[index].hosts.contains(anchor.leader.as_ref()?))
+        });
+        if leader.is_none() || !is_bound_to_role(scenario, fault) {
+            return true;
+        }
+        let hits_leader = fault.hosts.iter().any(|host| node_index(host) == *leader);
+        let entries = entries_of(scenario, fault);
+        recorded.map_or_else(
+            || entries.iter().any(|entry| allows(&entry.on, hits_leader)),
+            |recorded| recorded == hits_leader,
+        )
+    })
 }

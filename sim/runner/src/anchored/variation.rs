@@ -16,12 +16,12 @@ use seed::internal::{
     Anchor, Anchors, BootStage, FinalLoss, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId,
     groups_by_host, site_stem,
 };
-use seed::outcome::FailureClass;
+use seed::outcome::{FailureClass, OutcomeWithEvidence};
 use seed::plan::{FiredFault, LatencyJitterMode, Plan, Selector, SkippedOps, WhenSpec};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use super::roles::{entries_of, is_bound_to_role};
+use super::roles::{entries_of, is_bound_to_role, keeps_roles, node_index};
 use crate::root_cause::files_of;
 
 /// The first variations follow the anchors as they were recorded, in two ways.
@@ -211,6 +211,10 @@ impl Subject<'_> {
         Variation { options, placements, required_site }
     }
 
+    pub fn keeps_roles(&self, run: &OutcomeWithEvidence) -> bool {
+        keeps_roles(self.scenario, self.plan, self.anchors, run)
+    }
+
     /// Varies what is not a fault: the workload, the latencies and the order of tasks.
     fn vary_conditions(
         &self,
@@ -368,9 +372,4 @@ fn vary_delay(after_ns: Time, choices: &mut Choices) -> Time {
     } else {
         choices.rng.below(2 * after_ns + DELAY_SLACK_NS)
     }
-}
-
-/// 0 for `n1`, and so on.
-pub(super) fn node_index(name: &str) -> Option<usize> {
-    name.strip_prefix('n')?.parse::<usize>().ok()?.checked_sub(1)
 }

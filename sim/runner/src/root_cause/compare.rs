@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use seed::internal::{FailureCause, FaultFamily, ReachedSite, SiteKind, site_stem};
 use seed::outcome::OutcomeWithEvidence;
 
-use crate::sweep::known::FailureKindKey;
-
 /// How two causes differ, from the least certain sign of two bugs to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Difference {
@@ -102,46 +100,12 @@ impl FilesOfBuilds<'_> {
 
 /// Whether both follow the same rename, truncation or the like. Any fault that stops the program there
 /// shows the bug of that window. Writes are too common to name one.
-pub(super) fn has_same_window(one: &FailureCause, other: &FailureCause) -> bool {
+pub(crate) fn has_same_window(one: &FailureCause, other: &FailureCause) -> bool {
     one.site == other.site && one.site.as_ref().is_some_and(|site| !site.starts_with("write "))
 }
 
-/// How a bug shows.
-#[derive(Clone, Copy)]
-pub struct Symptom<'a> {
-    /// The first violation.
-    pub kind: &'a FailureKindKey,
-    /// The checks that such runs violate later.
-    pub also_violated: &'a BTreeSet<String>,
-}
-
-impl Symptom<'_> {
-    /// Whether the kinds are the same, apart from their scenarios.
-    pub fn is_same_kind(self, other: Symptom<'_>) -> bool {
-        let [own, other] = [self, other].map(|it| (&it.kind.class, &it.kind.check, &it.kind.place));
-        own == other
-    }
-
-    /// Whether this symptom with `cause`, and `other` with `other_cause`, look like one bug.
-    pub fn is_one_bug(
-        self,
-        cause: &FailureCause,
-        other: Symptom<'_>,
-        other_cause: &FailureCause,
-    ) -> bool {
-        let is_linked = self.is_same_kind(other)
-            || self.also_violated.contains(&other.kind.check)
-            || other.also_violated.contains(&self.kind.check);
-        let is_same = |own: &Option<String>, other: &Option<String>| own.is_some() && own == other;
-        let is_in_same_place = is_same(&cause.dropped, &other_cause.dropped)
-            || is_same(&cause.site, &other_cause.site);
-        let is_related = is_linked || is_in_same_place && self.kind.class == other.kind.class;
-        is_related && difference(cause, other_cause) <= Some(Difference::Operation)
-    }
-}
-
 /// Whether `one` needs a family of faults without which `other` has failed.
-fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
+pub(crate) fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
     one.needs.iter().any(|family| match family {
         // Nearly every fault also delays something.
         FaultFamily::Delay | FaultFamily::Other => other.needs_no_fault(),
@@ -150,6 +114,6 @@ fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
 }
 
 /// The file of an operation such as `write wal/#.log`, or of a site in recovery.
-pub(super) fn file_of(operation: &str) -> &str {
+pub(crate) fn file_of(operation: &str) -> &str {
     operation.split(' ').nth(1).unwrap_or_default()
 }

@@ -18,6 +18,9 @@ use seed::plan::{FiredFault, Plan};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
+use serde::{Deserialize, Serialize};
+
+use super::compare::files_of;
 use crate::replayer::Replayer;
 
 /// With a needed fault, this many continuations must fail, of at most one more.
@@ -41,6 +44,35 @@ pub(super) struct Examination<'a> {
     pub scenario: &'a Arc<Scenario>,
     pub options: &'a Options,
     pub failure: &'a OutcomeWithEvidence,
+}
+
+/// What the replays of one failure have shown.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ExaminedRun {
+    pub cause: FailureCause,
+    /// The other checks that the run violates.
+    pub also_violated: BTreeSet<String>,
+    /// The files that the run has changed.
+    pub files: BTreeSet<String>,
+    pub work: u64,
+}
+
+impl ExaminedRun {
+    pub fn of(
+        replayer: &Replayer<'_>,
+        scenario: &Arc<Scenario>,
+        options: &Options,
+        run: &OutcomeWithEvidence,
+    ) -> Result<ExaminedRun, RunError> {
+        let cause = examine(replayer, scenario, options, run)?;
+        let also_violated = later_violations(replayer, scenario, options, run)?;
+        Ok(ExaminedRun {
+            cause,
+            also_violated,
+            files: files_of(run.sites.iter().flatten()),
+            work: replayer.work(),
+        })
+    }
 }
 
 /// Returns the cause of `failure`, which is a run of `scenario` with `options`.
@@ -74,7 +106,7 @@ pub(crate) fn examine(
     examination.drop_tail(&mut faults)?;
     examination.weaken_planned_faults(&mut faults, &mut cause)?;
     if cause.needs.contains(&FaultFamily::PowerLoss) {
-        cause.dropped = examination.dropped_operation(&faults)?;
+        examination.find_dropped_operation(&faults, &mut cause)?;
     }
     if cause.needs.contains(&FaultFamily::Restart) {
         cause.site = examination.critical_site(&faults)?;
@@ -87,7 +119,7 @@ pub(crate) fn examine(
 }
 
 /// The other checks that a failing run violates, also after the checks that end it early are muted.
-pub(crate) fn later_violations(
+fn later_violations(
     replayer: &Replayer<'_>,
     scenario: &Arc<Scenario>,
     options: &Options,

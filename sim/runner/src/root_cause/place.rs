@@ -10,7 +10,7 @@ use filesystem::crash::{Cause, Probe, Reducer};
 use host::internal::StackFrame;
 use seed::Time;
 use seed::internal::{
-    DeathCause, FaultFamily, RunError, SiteKind, path_pattern, site_stem, with_visits,
+    DeathCause, FailureCause, FaultFamily, RunError, SiteKind, path_pattern, site_stem, with_visits,
 };
 
 use super::examine::{Examination, Faults};
@@ -41,8 +41,13 @@ impl Examination<'_> {
         })
     }
 
-    /// The first of the operations without whose loss the run passes.
-    pub fn dropped_operation(&self, faults: &Faults) -> Result<Option<String>, RunError> {
+    /// Finds the first of the operations without whose loss the run passes. If there is no such loss, the
+    /// power loss has only changed the timing.
+    pub fn find_dropped_operation(
+        &self,
+        faults: &Faults,
+        cause: &mut FailureCause,
+    ) -> Result<(), RunError> {
         let (scenario, options) = self.inputs(faults);
         let probe = Arc::new(Probe { records: true, ..Probe::default() });
         self.replayer.run_attached(&scenario, &options, Some(probe.clone()))?;
@@ -80,9 +85,12 @@ impl Examination<'_> {
             });
             // Without the whole reduction, any of several operations may be the one.
             let first = operations.next();
-            return Ok(first.filter(|first| is_reduced || operations.all(|it| it == *first)));
+            cause.dropped = first.filter(|first| is_reduced || operations.all(|it| it == *first));
+            return Ok(());
         }
-        Ok(None)
+        cause.needs.remove(&FaultFamily::PowerLoss);
+        cause.may_need.insert(FaultFamily::PowerLoss);
+        Ok(())
     }
 
     /// The file operation just before the last restart, if the failure needs it at that moment.

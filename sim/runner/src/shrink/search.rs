@@ -12,7 +12,6 @@ use seed::scenario::Scenario;
 use super::clients::ClientActivity;
 use super::strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
 use super::trial::CandidateRunner;
-use crate::anchored::anchor_failure;
 use crate::error::Error;
 use crate::external_programs::{has_external_programs, has_images};
 use crate::parallel::{ShouldStopFn, parallel_map};
@@ -110,24 +109,14 @@ impl ShrinkResult {
         plan
     }
 
-    /// Finds the anchors of the smallest case, which its saved plan then has. `options` are those of
-    /// the seed that was shrunk.
-    #[doc(hidden)]
-    pub fn anchor(
-        &mut self,
-        session: &Session,
-        options: &Options,
-        jobs: usize,
-        stop: ShouldStopFn<'_>,
-    ) {
+    /// The plan and the options that replay the smallest case, which was shrunk under `options`.
+    pub(crate) fn smallest_run(&self, options: &Options) -> (Plan, Options) {
         let plan = self.plan(ExpectedOutcome {
             check: self.failure.check.clone(),
             class: self.failure.class.word().to_string(),
             ..ExpectedOutcome::default()
         });
-        let options = Options { weave: self.smallest_case.case.weave, ..options.clone() };
-        self.anchors =
-            anchor_failure(&self.scenario, session.registry, &options, plan, jobs, stop).anchors;
+        (plan, Options { weave: self.smallest_case.case.weave, ..options.clone() })
     }
 }
 

@@ -12,6 +12,7 @@ use seed::internal::{OperationClass, explicit_settings};
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
+use super::known::without_hash;
 use super::tally::SweepTally;
 use crate::error::Error;
 use crate::hash::short_hash;
@@ -76,13 +77,6 @@ pub struct Baseline {
     pub traced_seeds: Vec<u64>,
     /// Where the time of their operations went.
     pub waits: Vec<TracedWait>,
-}
-
-/// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
-/// program's flags, which is just what a baseline is to judge.
-pub(super) fn without_hash(name: &str) -> &str {
-    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }
 
 fn hash_of_test(scenario: &Scenario) -> String {

@@ -5,10 +5,10 @@ use std::time::Instant;
 use seed::history::Trace;
 use seed::outcome::Verdict;
 
-use super::default_seed_timeout;
 use super::spec::LoadedRunSpec;
 use crate::investigation::{is_same_failure, replay_without_faults};
 use crate::parallel::ShouldStopFn;
+use crate::replayer::default_seed_timeout;
 use crate::result::SeedResult;
 use crate::result_store::LinesBySeed;
 use crate::seeds::SeedSet;

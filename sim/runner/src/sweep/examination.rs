@@ -2,15 +2,7 @@
 //! run. The sample depends only on the results, and its limit is on work, so a merge of shards examines
 //! the same runs as a single sweep. Nothing of it is stored with the results.
 
-use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
-
-use seed::internal::RunError;
-use seed::outcome::OutcomeWithEvidence;
-use seed::run::Options;
-use seed::scenario::Scenario;
-use serde::{Deserialize, Serialize};
 
 use super::runner::{SeedRunner, WorkerConfig};
 use super::spec::{LoadedRunSpec, SeedRequest};
@@ -19,44 +11,14 @@ use super::tasks::TaskQueue;
 use crate::costs;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
-use crate::replayer::{Replayer, WORK_PER_SECOND};
+use crate::replayer::WORK_PER_SECOND;
 use crate::result::SeedResult;
-use crate::root_cause::{FailureCause, examine, files_of, later_violations};
 use crate::session::Session;
 
 /// An examination takes about this many replays.
 const REPLAYS_PER_FAILURE: u64 = 12;
 /// The most failures in the first batch. Each batch starts new workers, so later ones grow.
 const FIRST_BATCH_SIZE: usize = 8;
-
-/// What the replays of one failure have shown.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ExaminedRun {
-    pub cause: FailureCause,
-    /// The other checks that the run violates.
-    pub also_violated: BTreeSet<String>,
-    /// The files that the run has changed.
-    pub files: BTreeSet<String>,
-    pub work: u64,
-}
-
-impl ExaminedRun {
-    pub fn of(
-        replayer: &Replayer<'_>,
-        scenario: &Arc<Scenario>,
-        options: &Options,
-        run: &OutcomeWithEvidence,
-    ) -> Result<ExaminedRun, RunError> {
-        let cause = examine(replayer, scenario, options, run)?;
-        let also_violated = later_violations(replayer, scenario, options, run)?;
-        Ok(ExaminedRun {
-            cause,
-            also_violated,
-            files: files_of(run.sites.iter().flatten()),
-            work: replayer.work(),
-        })
-    }
-}
 
 /// How much a sweep examines.
 struct Effort {

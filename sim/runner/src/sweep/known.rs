@@ -6,17 +6,19 @@
 //! - Format 1, without `format`: `{scenario, class, check, place}`, where `place` is the start of the
 //!   violation's text. Such a line stays as it is until its scenario is remembered again.
 
+mod symptom;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use seed::evidence::ViolationKind;
 use serde::{Deserialize, Serialize};
 
-use super::baseline::without_hash;
+pub(crate) use self::symptom::Symptom;
 pub use super::frequency::Frequency;
 use crate::error::Error;
 use crate::json::to_json_line;
-use crate::root_cause::{FailureCause, Symptom, difference};
+use crate::root_cause::{FailureCause, difference};
 
 const FORMAT: u64 = 3;
 const FORMAT_WITHOUT_CAUSES: u64 = 2;
@@ -304,6 +306,13 @@ impl KnownFailures {
             |other: &FailureKindKey| other.scenario == key.scenario && other.check == check;
         entry.also.contains(check) || self.entries.keys().any(fails_alone)
     }
+}
+
+/// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
+/// program's flags, which is just what a baseline is to judge.
+pub(super) fn without_hash(name: &str) -> &str {
+    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }
 
 fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), String> {

@@ -117,7 +117,8 @@ impl Merge {
         // Replays with this build prove nothing about the results of a different build.
         let mut replayed_plans = Vec::new();
         if build_mismatch.is_none() {
-            let settings = PlanReplaySettings::of_sweep(&tally, &workers, scenario);
+            let settings =
+                PlanReplaySettings::new(workers.timeout_for(scenario), workers.jobs, Some(&tally));
             replayed_plans = saved_plans::replay_saved_plans_with(
                 session,
                 &run_spec.scenario,

@@ -188,7 +188,11 @@ impl<'a> Sweep<'a> {
                     PlanReplaySettings {
                         renews: config.renew_plans,
                         shard: seeds.shard,
-                        ..PlanReplaySettings::of_sweep(&tally, &config.worker_config, scenario)
+                        ..PlanReplaySettings::new(
+                            config.worker_config.timeout_for(scenario),
+                            config.worker_config.jobs,
+                            Some(&tally),
+                        )
                     },
                 )?,
                 RunProvenance::current(scenario),

@@ -21,17 +21,12 @@ use crate::error::Error;
 use crate::external_programs::{FilesReadCursor, has_external_programs};
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison, run_workers};
 use crate::program_files::ProgramFiles;
+use crate::replayer::default_seed_timeout;
 use crate::result::SeedResult;
 use crate::session::Session;
 use crate::worker::{
     SeedResponse, TaskSource, WorkerLaunchConfig, WorkerMessage, WorkerPool, WorkerProcess,
 };
-
-/// The default wall time limits of a seed, without and with external programs. The second is long
-/// because a real cluster can take minutes per seed on a slow machine, and the tracer itself
-/// detects a program that spins.
-const SEED_TIMEOUT: Duration = Duration::from_secs(60);
-const PROGRAM_SEED_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Where seeds run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,11 +78,6 @@ impl WorkerConfig {
             SeedIsolation::Processes => default_seed_timeout(scenario),
         })
     }
-}
-
-/// The wall time after which a run of `scenario` counts as hung.
-pub fn default_seed_timeout(scenario: &Scenario) -> Duration {
-    if has_external_programs(scenario) { PROGRAM_SEED_TIMEOUT } else { SEED_TIMEOUT }
 }
 
 /// The peak resource usage of a set of runs. It is not stored with the results, because it is not

@@ -15,7 +15,6 @@ use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::coverage;
-use super::examination::ExaminedRun;
 use crate::branch::{self, Branch};
 use crate::changes::{RunOverrides, split_setting};
 use crate::costs::to_file_text;
@@ -23,6 +22,7 @@ use crate::error::Error;
 use crate::hash::{inputs_hash, short_hash};
 use crate::replayer::Replayer;
 use crate::result::{BranchResult, BranchTotals, SeedResult, SometimesCount};
+use crate::root_cause::ExaminedRun;
 use crate::search::AimedRun;
 use crate::session::{Session, require_known_name};
 

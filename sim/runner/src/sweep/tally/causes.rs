@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use seed::outcome::FailureClass;
 
-use super::failures::example_of;
 use super::{FailureExample, FailuresOfKind, SweepTally};
 use crate::hash::short_hash;
 use crate::replayer::work_of;
 use crate::result::SeedResult;
-use crate::root_cause::{
-    Difference, FailureCause, FilesOfBuilds, SeedsPerFailure, Symptom, difference, is_novel,
-};
-use crate::sweep::known::{FailureKindKey, Frequency};
+use crate::root_cause::{Difference, FailureCause, FilesOfBuilds, difference};
+use crate::sweep::known::{FailureKindKey, Frequency, Symptom};
+use crate::sweep::novelty::{SeedsPerFailure, is_novel};
 
 /// The most failures of one kind from which a sample is drawn.
 const CANDIDATES_MAX: usize = 2_000;
@@ -55,7 +53,7 @@ impl Candidate {
 /// A failure whose cause is known.
 #[derive(Clone, Debug)]
 pub(super) struct ExaminedFailure {
-    example: FailureExample,
+    pub example: FailureExample,
     pub cause: FailureCause,
 }
 
@@ -118,18 +116,6 @@ impl SweepTally {
         }
         all.sort_by_key(|it| (it.rank, it.seed));
         all
-    }
-
-    /// Adds the result of an examination, unless the failure has not recurred in it.
-    pub(crate) fn add_examined(&mut self, run: &SeedResult) {
-        let mut kinds = self.failures_by_kind.values_mut();
-        let failures = kinds.find(|it| it.candidates.iter().any(|it| it.seed == run.seed));
-        if let Some((failures, examined)) = failures.zip(run.examined.as_ref()) {
-            let cause = examined.cause.clone();
-            failures.examined.push(ExaminedFailure { example: example_of(run), cause });
-            failures.files.extend(examined.files.iter().cloned());
-            failures.also_violated.extend(examined.also_violated.iter().cloned());
-        }
     }
 
     /// For each examined failure of a kind, whether the known failures lack its cause.

@@ -6,10 +6,11 @@ use host::unit::Ratio;
 use seed::evidence::ViolationKind;
 use seed::outcome::{FailureClass, Verdict};
 
-use super::causes::Candidate;
+use super::causes::{Candidate, ExaminedFailure};
 use super::{FailedSeed, FailureExample, FailuresOfKind, SweepTally};
 use crate::result::SeedResult;
 use crate::root_cause::{Difference, FailureCause, difference};
+use crate::saved_plans::KnownFailureFilter;
 use crate::signature::violation_signature;
 use crate::sweep::known::{
     FailureKindKey, Frequency, KnownCause, KnownFailure, KnownFailures, MESSAGE_CODE,
@@ -87,6 +88,18 @@ impl SweepTally {
         of_kind.also_violated.extend(others);
         if can_be_examined {
             Candidate::add_to(&mut of_kind.candidates, run, &example);
+        }
+    }
+
+    /// Adds the result of an examination, unless the failure has not recurred in it.
+    pub(crate) fn add_examined(&mut self, run: &SeedResult) {
+        let mut kinds = self.failures_by_kind.values_mut();
+        let failures = kinds.find(|it| it.candidates.iter().any(|it| it.seed == run.seed));
+        if let Some((failures, examined)) = failures.zip(run.examined.as_ref()) {
+            let cause = examined.cause.clone();
+            failures.examined.push(ExaminedFailure { example: example_of(run), cause });
+            failures.files.extend(examined.files.iter().cloned());
+            failures.also_violated.extend(examined.also_violated.iter().cloned());
         }
     }
 
@@ -173,9 +186,10 @@ impl SweepTally {
             known.add(failure, is_sample);
         }
     }
+}
 
-    /// Whether the known failures excuse a run with this cause, or may before that is known.
-    pub(crate) fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool {
+impl KnownFailureFilter for SweepTally {
+    fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool {
         let FailureExample { failed_seed, reason, .. } = example_of(run);
         let kind = violation_kind(run, &failed_seed, &reason);
         let key = FailureKindKey::new(&run.scenario, &failed_seed.class, &failed_seed.check, &kind);
@@ -190,7 +204,7 @@ impl SweepTally {
 }
 
 /// A failed run, with the time and the text of its first violation.
-pub(super) fn example_of(run: &SeedResult) -> FailureExample {
+fn example_of(run: &SeedResult) -> FailureExample {
     let at_ns = run.violations.first().map_or(run.virtual_ns, |first| first.at_ns);
     let first_failure = run.details.as_ref().and_then(|it| it.first_failure.clone());
     FailureExample {

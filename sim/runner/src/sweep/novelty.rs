@@ -6,15 +6,19 @@
 
 use seed::internal::{FailureCause, FaultFamily};
 
-use super::compare::{file_of, has_same_window};
-use crate::sweep::known::Frequency;
+use super::frequency::Frequency;
+use crate::root_cause::{file_of, has_same_window, needs_more};
 
 /// One failure suffices against this many known ones that all agree.
 const UNANIMOUS_COUNT_MIN: u64 = 8;
 /// Two suffice against this many.
 const KNOWN_COUNT_MIN: u64 = 3;
+/// One suffices against this many if each side needs a fault that the other does not.
+const OTHER_FAULTS_COUNT_MIN: u64 = 2;
 /// Otherwise the trait must be too common to have been missed, at this level.
 const SIGNIFICANCE: f64 = 0.05;
+/// The level for a trait of which the known failures already have several values.
+const VARIED_SIGNIFICANCE: f64 = 0.01;
 
 /// Something that replays have determined about a cause.
 #[derive(Clone, Copy)]
@@ -75,6 +79,10 @@ impl Trait {
     }
 }
 
+fn needs_other_faults(one: &FailureCause, other: &FailureCause) -> bool {
+    needs_more(one, other) && needs_more(other, one)
+}
+
 /// How many seeds one examined failure stands for, in the earlier sweep and in this one.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct SeedsPerFailure {
@@ -107,7 +115,13 @@ pub(crate) fn is_novel(
         };
         // A bug that has shown several values may have more, as with a file for each key.
         let is_unanimous = earlier.iter().all(|(it, _)| *it == earlier[0].0);
-        let count_min = if frequency.failed > 1 { KNOWN_COUNT_MIN } else { UNANIMOUS_COUNT_MIN };
+        let count_min = match frequency.failed {
+            _ if known.iter().all(|(it, _)| needs_other_faults(cause, it)) => {
+                OTHER_FAULTS_COUNT_MIN
+            }
+            0 | 1 => UNANIMOUS_COUNT_MIN,
+            _ => KNOWN_COUNT_MIN,
+        };
         // A rare known bug has few examples, but all the seeds that passed lacked the trait too.
         let of_seeds = |it: Frequency, factor: f64| Frequency {
             seeds: (it.seeds as f64 * factor.max(1.0)) as u64,
@@ -118,7 +132,8 @@ pub(crate) fn is_novel(
         tested.is_strong()
             && is_unanimous
             && (before.seeds >= count_min || p_value_of_seeds <= SIGNIFICANCE)
-            || frequency.p_value(before) <= SIGNIFICANCE
+            || frequency.p_value(before)
+                <= if is_unanimous { SIGNIFICANCE } else { VARIED_SIGNIFICANCE }
     };
     // As with the file of a panic, one example is enough.
     let functions: Vec<_> = known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
