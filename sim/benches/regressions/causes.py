@@ -36,7 +36,9 @@ NODE_BUGS = [
 ]
 # Those of the pull requests without a second bug. Main sweeps the first.
 SWARMS = ["swarm", "swarm_small", "swarm_lagging"]
-SEED_COUNT = 60
+# Those of a pull request. Main runs twice as many.
+STORE_SEED_COUNT = 120
+NODE_SEED_COUNT = 50
 
 
 @dataclass
@@ -51,12 +53,13 @@ def subject_of(directory: Path, bugs: list[str], variant: int) -> Subject:
     return Subject(directory, [SWARMS[variant % len(SWARMS)]], [word for bug in bugs for word in ["--plant", bug]])
 
 
-def options(is_search: bool, number: int) -> list[str]:
-    return [*(["--search"] if is_search else []), "--seeds", f"{number * 1000}..{number * 1000 + SEED_COUNT}"]
+def options(is_store: bool, number: int, *, is_main: bool = False) -> list[str]:
+    count = (STORE_SEED_COUNT if is_store else NODE_SEED_COUNT) * (2 if is_main else 1)
+    return [*(["--search"] if is_store else []), "--seeds", f"{number * 1000}..{number * 1000 + count}"]
 
 
 def sweep(subject: Subject, number: int, mode: str) -> Decision:
-    seeds = options(subject.arguments == ["store.toml"], number)
+    seeds = options(subject.arguments == ["store.toml"], number, is_main=mode == "--remember")
     known = (subject.directory / "known.jsonl").read_text() if mode == "--new-only" else ""
     output = subject.run("sweep", *seeds, "--known", "known.jsonl", mode, "--format", "json")
     summary = json.loads(output.stdout.splitlines()[-1])["summary"]

@@ -98,10 +98,14 @@ impl FilesOfBuilds<'_> {
     }
 }
 
-/// Whether both follow the same rename, truncation or the like. Any fault that stops the program there
-/// shows the bug of that window. Writes are too common to name one.
+/// The rename, truncation or the like that the fault must follow. Writes are too common to name a window.
+pub(crate) fn window_of(cause: &FailureCause) -> Option<&str> {
+    cause.site.as_deref().filter(|site| !site.starts_with("write "))
+}
+
+/// Any fault that stops the program in a window shows the bug of that window.
 pub(crate) fn has_same_window(one: &FailureCause, other: &FailureCause) -> bool {
-    one.site == other.site && one.site.as_ref().is_some_and(|site| !site.starts_with("write "))
+    window_of(one).is_some() && one.site == other.site
 }
 
 /// Whether `one` needs a family of faults without which `other` has failed.

@@ -7,7 +7,7 @@
 use seed::internal::{FailureCause, FaultFamily};
 
 use super::frequency::Frequency;
-use crate::root_cause::{file_of, has_same_window, needs_more};
+use crate::root_cause::{file_of, has_same_window, needs_more, window_of};
 
 /// One failure suffices against this many known ones that all agree.
 const UNANIMOUS_COUNT_MIN: u64 = 8;
@@ -17,7 +17,7 @@ const KNOWN_COUNT_MIN: u64 = 3;
 const OTHER_FAULTS_COUNT_MIN: u64 = 2;
 /// Otherwise the trait must be too common to have been missed, at this level.
 const SIGNIFICANCE: f64 = 0.05;
-/// The level for a trait of which the known failures already have several values.
+/// The level for a trait of which the known failures have several values, or one bug often has.
 const VARIED_SIGNIFICANCE: f64 = 0.01;
 
 /// Something that replays have determined about a cause.
@@ -65,7 +65,7 @@ impl Trait {
             Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
             Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
             Trait::Site => (cause.needs.contains(&FaultFamily::Restart))
-                .then(|| Value::Name(cause.site.as_deref().unwrap_or_default())),
+                .then(|| Value::Name(window_of(cause).unwrap_or_default())),
             Trait::LostOperation => cause.lost.as_deref().map(Value::Name),
         }
     }
@@ -132,6 +132,7 @@ pub(crate) fn is_novel(
         tested.is_strong()
             && is_unanimous
             && (before.seeds >= count_min || p_value_of_seeds <= SIGNIFICANCE)
+            || is_unanimous && p_value_of_seeds <= VARIED_SIGNIFICANCE
             || frequency.p_value(before)
                 <= if is_unanimous { SIGNIFICANCE } else { VARIED_SIGNIFICANCE }
     };

@@ -144,7 +144,12 @@ impl SweepTally {
             (!is_known_kind || is_novel(&failure.cause, &now, &known, seeds))
                 && !self.known_failures.explains_other_kind(symptom, &failure.cause)
         };
-        failures.examined.iter().map(is_new).collect()
+        let mut are_new: Vec<bool> = failures.examined.iter().map(is_new).collect();
+        // The kind has no sample of its own, so a few variants that fit no other kind prove nothing.
+        if !is_known_kind && 4 * are_new.iter().filter(|it| **it).count() <= are_new.len() {
+            are_new.fill(false);
+        }
+        are_new
     }
 
     /// Whether the known failures have every cause of a kind, if only as another kind.
