@@ -25,6 +25,7 @@ pub(crate) mod released;
 mod selector;
 mod swarm;
 mod timing;
+mod values;
 
 pub use between::HostGroups;
 pub use entry::FaultHead;

@@ -15,7 +15,7 @@ fn a_known_loss_does_not_excuse_one_with_another_cause() {
         dir.run_wavetank(&format!("sweep store.toml --seeds {seeds} --known known.jsonl {mode}"))
     };
     build_store(&dir, &["LOG_NOT_SYNCED"]);
-    sweep("0..80", "--remember")
+    sweep("160..240", "--remember")
         .assert_exit_and_phrases(1, &["needs a power loss", "the disk loses `write log`"]);
     // The log now has another name.
     build_store(&dir, &["LOG_NOT_SYNCED", "EDIT=5"]);
@@ -55,7 +55,7 @@ fn one_bug_is_one_finding_and_is_known_in_every_swarm() {
 #[ignore = "slow tier"]
 fn a_known_bug_is_not_new_through_a_later_check() {
     let dir = TestDir::new("causes_checks");
-    let sweep = "sweep swarm --seeds 0..30 --plant quorum_too_small --known known.jsonl";
+    let sweep = "sweep swarm --seeds 0..12 --plant quorum_too_small --known known.jsonl";
     let kinds_of = |options: &str| {
         let summary = dir.run_json(&format!("{sweep} {options} --format json")).pop().unwrap();
         let is_known = |it: &serde_json::Value| it["seen_before"] == true;

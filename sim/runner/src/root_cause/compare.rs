@@ -51,6 +51,10 @@ pub(crate) fn may_have_become(
     cause: &FailureCause,
     run: &OutcomeWithEvidence,
 ) -> bool {
+    // The search goes on after a run that it excuses, and most runs in a window confirm it.
+    if let Some(window) = window_of(recorded) {
+        return window_of(cause).is_some_and(|it| it.split(' ').next() == window.split(' ').next());
+    }
     let files = files_of(run.sites.iter().flatten());
     let is_renamed = recorded.dropped.iter().chain(&recorded.site).any(|it| !has_file(&files, it));
     // A function may have been renamed too, and one bug loses several kinds of operation.

@@ -11,8 +11,8 @@ use std::time::Duration;
 use host::settings::Text;
 use host::unit::nanos;
 
-use super::artifact::{format_duration_ns, quote_toml_string};
 use super::names::is_node_name;
+use super::values::{format_duration_ns, quote_toml_string};
 use crate::Time;
 use crate::doc::SettingsReader;
 use crate::failure_cause::{FailureCause, FaultFamily};

@@ -19,14 +19,14 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use host::settings::{Setting, Text};
-use host::unit::{Size, nanos, parse_duration, show_duration};
+use host::unit::{Size, nanos, parse_duration};
 
 use super::anchors::{Anchor, Anchors};
 use super::expect::ExpectedOutcome;
 use super::losses::{FinalLoss, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
+use super::values::{format_duration_ns, quote_toml_string};
 use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_host_name};
-use crate::Time;
 use crate::branch::Branch;
 use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
 use crate::model::files::{Survivor, SurvivorsByHost};
@@ -216,14 +216,6 @@ fn write_survivors(out: &mut String, array: &str, survivors: &SurvivorsByHost) {
             );
         }
     }
-}
-
-pub(super) fn quote_toml_string(text: &str) -> String {
-    toml::Value::String(text.to_string()).to_string()
-}
-
-pub(super) fn format_duration_ns(ns: Time) -> String {
-    show_duration(Duration::from_nanos(ns))
 }
 
 /// Returns the key and message of an error that makes further parsing pointless: an empty file or

@@ -35,6 +35,9 @@ impl Symptom<'_> {
         let is_in_same_place = is_same(&cause.dropped, &other_cause.dropped)
             || is_same(&cause.site, &other_cause.site);
         let is_related = is_linked || is_in_same_place && self.kind.class == other.kind.class;
-        is_related && difference(cause, other_cause) <= Some(Difference::Operation)
+        // A rule breaks in every run, and its harm shows only with faults.
+        let is_harm =
+            other_cause.needs_no_fault() && other.also_violated.contains(&self.kind.check);
+        is_harm || is_related && difference(cause, other_cause) <= Some(Difference::Operation)
     }
 }
