@@ -56,7 +56,7 @@ use crate::origin::RunProvenance;
 use crate::parallel::{jobs_or_cpu_count, run_until};
 use crate::replayer::Replayer;
 use crate::result::SeedResult;
-use crate::root_cause::{FailureCause, examine, may_have_become};
+use crate::root_cause::{examine, may_have_become};
 use crate::seeds::Shard;
 use crate::session::{Session, save_costs_of_run};
 use crate::shrink::FailureIdentity as Kind;
@@ -234,8 +234,8 @@ pub(crate) struct PlanReplaySettings<'a> {
 
 /// The known failures of a sweep.
 pub(crate) trait KnownFailureFilter {
-    /// Whether they excuse a run with this cause, or may before that is known.
-    fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool;
+    /// Whether `--new-only` may excuse the kind of failure that `run` has.
+    fn excuses_kind_of(&self, run: &SeedResult) -> bool;
 }
 
 impl<'a> PlanReplaySettings<'a> {
@@ -354,14 +354,15 @@ impl PlanReplayer<'_> {
     ) -> Result<Option<(SearchOutcome, SearchReport)>, Error> {
         // Varied runs meet other bugs too. A known one must not turn the test of a fixed one red.
         let is_excused = |replayer: &Replayer<'_>, options: &Options, run: &OutcomeWithEvidence| {
-            let result = SeedResult::of(run);
-            let Some(known) = settings.known.filter(|it| it.excuses(&result, None)) else {
+            if !settings.known.is_some_and(|it| it.excuses_kind_of(&SeedResult::of(run))) {
                 return Ok(false);
-            };
-            let cause = examine(replayer, &self.scenario, options, run)?;
-            let may_be_own = self.is_expected_failure(&run.outcome)
-                && anchors.cause.as_ref().is_none_or(|own| may_have_become(own, &cause, run));
-            Ok(!may_be_own && known.excuses(&result, Some(&cause)))
+            }
+            if !self.is_expected_failure(&run.outcome) {
+                return Ok(true);
+            }
+            // Whether another cause is new is left to the seeds. One run is too little to tell.
+            let Some(own) = &anchors.cause else { return Ok(false) };
+            Ok(!may_have_become(own, &examine(replayer, &self.scenario, options, run)?, run))
         };
         let search = AnchoredSearch {
             scenario: &self.scenario,

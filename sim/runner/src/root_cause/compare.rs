@@ -51,14 +51,18 @@ pub(crate) fn may_have_become(
     cause: &FailureCause,
     run: &OutcomeWithEvidence,
 ) -> bool {
-    // The search goes on after a run that it excuses, and most runs in a window confirm it.
+    // The search goes on after a run that it excuses. Most runs lose the same operation again, and
+    // most of those in a window confirm it.
+    if recorded.lost.is_some() && cause.lost.is_some() && recorded.lost != cause.lost {
+        return false;
+    }
     if let Some(window) = window_of(recorded) {
         return window_of(cause).is_some_and(|it| it.split(' ').next() == window.split(' ').next());
     }
     let files = files_of(run.sites.iter().flatten());
     let is_renamed = recorded.dropped.iter().chain(&recorded.site).any(|it| !has_file(&files, it));
-    // A function may have been renamed too, and one bug loses several kinds of operation.
-    match difference(&FailureCause { lost: None, crashed_in: None, ..recorded.clone() }, cause) {
+    // A function may have been renamed too.
+    match difference(&FailureCause { crashed_in: None, ..recorded.clone() }, cause) {
         None => true,
         Some(Difference::Operation | Difference::File) => is_renamed,
         Some(Difference::Faults) => false,

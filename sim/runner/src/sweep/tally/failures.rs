@@ -9,12 +9,9 @@ use seed::outcome::{FailureClass, Verdict};
 use super::causes::{Candidate, ExaminedFailure};
 use super::{FailedSeed, FailureExample, FailuresOfKind, SweepTally};
 use crate::result::SeedResult;
-use crate::root_cause::{Difference, FailureCause, difference};
 use crate::saved_plans::KnownFailureFilter;
 use crate::signature::violation_signature;
-use crate::sweep::known::{
-    FailureKindKey, Frequency, KnownCause, KnownFailure, KnownFailures, MESSAGE_CODE,
-};
+use crate::sweep::known::{FailureKindKey, Frequency, KnownFailure, KnownFailures, MESSAGE_CODE};
 use crate::sweep::reworded::legacy_violation_text;
 use crate::text::truncate_with_ellipsis;
 
@@ -189,17 +186,11 @@ impl SweepTally {
 }
 
 impl KnownFailureFilter for SweepTally {
-    fn excuses(&self, run: &SeedResult, cause: Option<&FailureCause>) -> bool {
+    fn excuses_kind_of(&self, run: &SeedResult) -> bool {
         let FailureExample { failed_seed, reason, .. } = example_of(run);
         let kind = violation_kind(run, &failed_seed, &reason);
         let key = FailureKindKey::new(&run.scenario, &failed_seed.class, &failed_seed.check, &kind);
-        let known = self.known_failures.causes_of(&key);
-        let is_near = |it: &KnownCause| {
-            cause.and_then(|cause| difference(&it.cause, cause)) <= Some(Difference::Operation)
-        };
-        self.fail_on_new_only
-            && self.known_failure_kinds.contains(&key)
-            && (known.is_empty() || known.iter().any(is_near))
+        self.fail_on_new_only && self.known_failure_kinds.contains(&key)
     }
 }
 
