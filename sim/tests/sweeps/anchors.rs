@@ -229,3 +229,13 @@ fn a_fault_on_the_leader_follows_the_role() {
     }
     assert!(searches > 0, "another host should lead after one of the changes");
 }
+
+#[test]
+#[ignore = "slow tier"]
+fn a_plan_that_is_too_short_to_test_its_fix_holds_in_a_longer_run() {
+    let dir = project("short", &[]);
+    let shrunk = dir.run_json("shrink swarm --plant session_not_in_snapshot --seed 0 --runs 150 --jobs 2 --keep --format json");
+    let plan = shrunk[0]["plan"].as_str().unwrap();
+    dir.run_wavetank(&format!("run swarm --plan {plan} --faults-only"))
+        .assert_exit_and_phrases(0, &["and held"]);
+}

@@ -108,3 +108,14 @@ fn a_build_that_always_crashes_does_not_forget_other_failures() {
         .assert_exit_and_phrases(3, &[]);
     assert!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap().contains("lost_write"));
 }
+
+/// Both bugs end in diverged states, so the checks that their runs violate later are the same.
+#[test]
+#[ignore = "slow tier"]
+fn a_vague_known_failure_does_not_excuse_a_common_new_kind() {
+    let dir = TestDir::new("causes_common");
+    let line = r#"{"format":3,"scenario":"swarm","class":"safety","check":"leader_completeness","code":"lacks_committed_entry","also":["quorum_backed"],"frequency":{"failed":1,"seeds":100},"causes":[{"needs":[],"may_need":["power_loss","restart","disk_error","clock","delay"],"count":1}]}"#;
+    dir.write_file("known.jsonl", line);
+    let sweep = "sweep swarm --seeds 0..8 --plant vote_for_stale_log --known known.jsonl --new-only --vacuous-max 100%";
+    dir.run_wavetank(sweep).assert_exit_and_phrases(1, &["FAIL safety quorum_backed"]);
+}

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use seed::internal::{Anchors, RunError, with_placements, with_sites};
-use seed::outcome::{FailureClass, OutcomeWithEvidence, Verdict};
+use seed::outcome::{FailureClass, OutcomeWithEvidence, Verdict, exit};
 use seed::plan::{ExpectedOutcome, Plan};
 use seed::registry::Registry;
 use seed::run::Options;
@@ -94,8 +94,8 @@ pub(crate) enum SearchOutcome {
     Fails(Box<Options>),
     /// These replay another one.
     FailsOtherwise(Box<Options>),
-    /// The situation was reached, and nothing failed. If the plan fails as it is, because it now hits
-    /// other roles, these options replay a run that held.
+    /// The situation was reached, and nothing failed. These options replay a run that held, unless the plan
+    /// passes as it is. It may now hit other roles, or be too short to test anything.
     Holds(Option<Box<Options>>),
     /// No run reached the situation, so the plan has tested nothing.
     Unreached,
@@ -208,7 +208,9 @@ impl AnchoredSearch<'_> {
         report.has_failed = other_failure.is_some();
         let outcome = match other_failure {
             Some(options) => SearchOutcome::FailsOtherwise(options),
-            None if report.reached > 0 => SearchOutcome::Holds(held.filter(|_| has_failed)),
+            None if report.reached > 0 => {
+                SearchOutcome::Holds(held.filter(|_| exact.outcome.exit_code() != exit::OK))
+            }
             None => SearchOutcome::Unreached,
         };
         Ok(Some((outcome, report)))

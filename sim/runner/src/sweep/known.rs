@@ -280,6 +280,11 @@ impl KnownFailures {
             self.entries.iter().filter_map(|(key, entry)| Some((key, entry.as_ref()?)));
         entries.any(|(kind, entry)| {
             let known = Symptom { kind, also_violated: &entry.also };
+            // Many bugs end in the same harm. Only a sample shows that the rule breaks as rarely as before.
+            let none = BTreeSet::new();
+            let also_violated =
+                if entry.frequency.is_some() { symptom.also_violated } else { &none };
+            let symptom = Symptom { also_violated, ..symptom };
             kind.scenario == symptom.kind.scenario
                 && kind != symptom.kind
                 && entry
@@ -292,6 +297,12 @@ impl KnownFailures {
 
     pub(super) fn frequency(&self, key: &FailureKindKey) -> Option<Frequency> {
         self.entries.get(key)?.as_ref()?.frequency
+    }
+
+    /// The number of seeds of `scenario` in which its unknown kinds of failure did not occur.
+    pub(super) fn sample_size(&self, scenario: &str) -> u64 {
+        let entries = self.entries.values().flatten().filter(|entry| entry.scenario == scenario);
+        entries.filter_map(|entry| Some(entry.frequency?.seeds)).max().unwrap_or(0)
     }
 
     /// The number of entries that have a frequency.

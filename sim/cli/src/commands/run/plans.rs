@@ -45,7 +45,7 @@ pub fn search_plan(
         let result = if report.has_failed {
             format!("run {} of a search around its anchors fails", report.runs)
         } else {
-            "its faults would hit other roles, so a run around its anchors follows".to_string()
+            "as it is, it tests nothing, so a run around its anchors follows".to_string()
         };
         print_stderr(&format!("this build runs the plan differently; {result}\n"));
     }

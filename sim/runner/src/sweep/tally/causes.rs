@@ -17,6 +17,8 @@ use crate::sweep::novelty::{SeedsPerFailure, is_novel};
 const CANDIDATES_MAX: usize = 2_000;
 /// Only this many kinds that are not known are examined. A sweep with more is red in any case.
 const EXAMINED_KINDS_MAX: usize = 40;
+/// At this level, a known bug would have shown as the new kind before.
+const COMMON_KIND_SIGNIFICANCE: f64 = 0.01;
 
 /// A failed run that replays can examine.
 #[derive(Clone, Debug)]
@@ -122,6 +124,13 @@ impl SweepTally {
     fn find_new_causes(&self, key: &FailureKindKey, failures: &FailuresOfKind) -> Vec<bool> {
         let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
         let is_known_kind = self.known_failure_kinds.contains(key);
+        let absent = Frequency { failed: 0, seeds: self.known_failures.sample_size(&key.scenario) };
+        let is_common = self
+            .frequency(failures)
+            .is_some_and(|it| it.p_value(absent) <= COMMON_KIND_SIGNIFICANCE);
+        if !is_known_kind && is_common {
+            return vec![true; failures.examined.len()];
+        }
         let known = self.known_failures.causes_of(key);
         let files =
             FilesOfBuilds { before: &self.known_failures.files_of(key), now: &failures.files };
