@@ -280,18 +280,13 @@ impl KnownFailures {
             self.entries.iter().filter_map(|(key, entry)| Some((key, entry.as_ref()?)));
         entries.any(|(kind, entry)| {
             let known = Symptom { kind, also_violated: &entry.also };
-            // Many bugs end in the same harm. Only a sample shows that the rule breaks as rarely as before.
-            let none = BTreeSet::new();
-            let also_violated =
-                if entry.frequency.is_some() { symptom.also_violated } else { &none };
-            let symptom = Symptom { also_violated, ..symptom };
             kind.scenario == symptom.kind.scenario
                 && kind != symptom.kind
                 && entry
                     .causes
                     .iter()
                     .filter(can_explain)
-                    .any(|it| symptom.is_one_bug(cause, known, &it.cause))
+                    .any(|it| symptom.is_explained_by(cause, known, &it.cause))
         })
     }
 

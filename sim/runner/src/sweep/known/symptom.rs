@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::FailureKindKey;
-use crate::root_cause::{Difference, FailureCause, difference};
+use crate::root_cause::{Difference, FailureCause, difference, has_same_window};
 
 /// How a bug shows.
 #[derive(Clone, Copy)]
@@ -28,16 +28,48 @@ impl Symptom<'_> {
         other: Symptom<'_>,
         other_cause: &FailureCause,
     ) -> bool {
-        let is_linked = self.is_same_kind(other)
-            || self.also_violated.contains(&other.kind.check)
-            || other.also_violated.contains(&self.kind.check);
-        let is_same = |own: &Option<String>, other: &Option<String>| own.is_some() && own == other;
-        let is_in_same_place = is_same(&cause.dropped, &other_cause.dropped)
-            || is_same(&cause.site, &other_cause.site);
-        let is_related = is_linked || is_in_same_place && self.kind.class == other.kind.class;
-        // A rule breaks in every run, and its harm shows only with faults.
-        let is_harm =
-            other_cause.needs_no_fault() && other.also_violated.contains(&self.kind.check);
-        is_harm || is_related && difference(cause, other_cause) <= Some(Difference::Operation)
+        let is_related = self.is_linked(other) || self.is_in_same_place(cause, other, other_cause);
+        self.is_harm_of(other, other_cause)
+            || is_related && difference(cause, other_cause) <= Some(Difference::Operation)
     }
+
+    /// Whether a known failure is surely the same bug. Most bugs of a cluster end in the same checks and
+    /// have vague causes, so a link between the checks is not enough to excuse one.
+    pub fn is_explained_by(
+        self,
+        cause: &FailureCause,
+        known: Symptom<'_>,
+        known_cause: &FailureCause,
+    ) -> bool {
+        let has_evidence = self.is_harm_of(known, known_cause)
+            || is_same(&cause.lost, &known_cause.lost)
+            || self.is_in_same_place(cause, known, known_cause);
+        has_evidence && self.is_one_bug(cause, known, known_cause)
+    }
+
+    fn is_linked(self, other: Symptom<'_>) -> bool {
+        self.is_same_kind(other)
+            || self.also_violated.contains(&other.kind.check)
+            || other.also_violated.contains(&self.kind.check)
+    }
+
+    fn is_in_same_place(
+        self,
+        cause: &FailureCause,
+        other: Symptom<'_>,
+        other_cause: &FailureCause,
+    ) -> bool {
+        self.kind.class == other.kind.class
+            && (is_same(&cause.dropped, &other_cause.dropped)
+                || has_same_window(cause, other_cause))
+    }
+
+    /// A rule may break in every run, while its harm shows only with faults.
+    fn is_harm_of(self, rule: Symptom<'_>, cause_of_rule: &FailureCause) -> bool {
+        cause_of_rule.needs_no_fault() && rule.also_violated.contains(&self.kind.check)
+    }
+}
+
+fn is_same(one: &Option<String>, other: &Option<String>) -> bool {
+    one.is_some() && one == other
 }
