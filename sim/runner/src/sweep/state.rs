@@ -46,6 +46,10 @@ pub enum SweepEvent<'a> {
 #[derive(Clone, Copy)]
 pub struct Announcement<'a>(pub &'a SweepResult);
 
+// `SweepEvent` was released with these. The result is only read, and its scenario never changes.
+impl std::panic::RefUnwindSafe for Announcement<'_> {}
+impl std::panic::UnwindSafe for Announcement<'_> {}
+
 impl std::fmt::Debug for Announcement<'_> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.tally.listed_failures.fmt(formatter)
