@@ -233,9 +233,12 @@ fn a_fault_on_the_leader_follows_the_role() {
 #[test]
 #[ignore = "slow tier"]
 fn a_plan_that_is_too_short_to_test_its_fix_holds_in_a_longer_run() {
-    let dir = project("short", &[]);
-    let shrunk = dir.run_json("shrink swarm --plant session_not_in_snapshot --seed 0 --runs 150 --jobs 2 --keep --format json");
-    let plan = shrunk[0]["plan"].as_str().unwrap();
-    dir.run_wavetank(&format!("run swarm --plan {plan} --faults-only"))
+    let dir = TestDir::new("anchors_short");
+    let shrunk = dir.run_json(
+        "shrink swarm --plant session_not_in_snapshot --seed 0 --runs 150 --jobs 2 --format json",
+    );
+    fs::copy(project_root().join(shrunk[0]["plan"].as_str().unwrap()), dir.0.join("p.toml"))
+        .unwrap();
+    dir.run_wavetank("run swarm --plan p.toml --faults-only")
         .assert_exit_and_phrases(0, &["and held"]);
 }
