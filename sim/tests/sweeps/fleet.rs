@@ -87,7 +87,7 @@ fn a_storm_is_merged_on_a_machine_that_lacks_its_scenario() {
 }
 
 #[test]
-fn resume_gives_another_build_no_verdict() {
+fn resume_and_merge_give_another_build_no_verdict() {
     let dir = TestDir::new("fleet_resume");
     build_store(&dir, &[]);
     let sweep = "sweep store.toml --seeds 0..2 --out s --known known.jsonl --remember";
@@ -97,7 +97,10 @@ fn resume_gives_another_build_no_verdict() {
     build_store(&dir, &["SNAPSHOT_NOT_SYNCED"]);
     dir.run_wavetank(&format!("{sweep} --resume"))
         .assert_exit_and_phrases(6, &["NOT TESTED; these results are of another build"]);
+    dir.run_wavetank("merge s --out all --same-build --known known.jsonl --remember")
+        .assert_exit_and_phrases(6, &["NOT TESTED; these results are of another build"]);
     assert_eq!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap(), line);
+    dir.run_wavetank("merge s --out all").assert_exit_and_phrases(0, &["another build"]);
 }
 
 #[test]

@@ -23,6 +23,9 @@ pub struct MergeArgs {
     /// The directory for the merged results.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
+    /// Exit with 6 if the results are of another build, instead of returning their verdict.
+    #[arg(long)]
+    pub same_build: bool,
     #[command(flatten)]
     pub search: SearchArgs,
     #[command(flatten)]
@@ -65,6 +68,9 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let mut codes = Vec::new();
     for merge in &merges {
         let mut result = merge.run(session, &policy, workers, &mut print_seed)?;
+        if args.same_build {
+            result.withhold_verdict_of_other_build();
+        }
         if is_json {
             let gaps = SweepSummary(&result)
                 .describe_merge_gaps()

@@ -130,7 +130,15 @@ impl SweepResult {
         }
     }
 
-    /// Whether `--resume` has only summarised the results of another build, so that this one has no verdict.
+    /// Gives this build no verdict if the results are of another.
+    #[doc(hidden)]
+    pub fn withhold_verdict_of_other_build(&mut self) {
+        if self.build_mismatch.is_some() {
+            self.abort_exit_code.get_or_insert(exit::VACUOUS);
+        }
+    }
+
+    /// Whether the results of another build were only summarised, so that this one has no verdict.
     #[doc(hidden)]
     pub fn is_of_other_build(&self) -> bool {
         self.build_mismatch.is_some() && self.abort_exit_code == Some(exit::VACUOUS)
