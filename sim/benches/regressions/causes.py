@@ -45,6 +45,8 @@ NODE_SEED_COUNT = 50
 class Decision:
     is_blamed: bool
     is_blamed_by_kind: bool
+    has_passed: bool
+    has_main_swept: bool
 
 
 def subject_of(directory: Path, bugs: list[str], variant: int) -> Subject:
@@ -68,6 +70,8 @@ def sweep(subject: Subject, number: int, mode: str) -> Decision:
     return Decision(
         is_more_frequent or not all(cause["seen_before"] for cause in summary["causes"]),
         is_more_frequent or not all(kind["seen_before"] and is_own for kind in summary["kinds"]),
+        output.returncode == 0,
+        is_own,
     )
 
 
@@ -109,10 +113,14 @@ def main() -> int:
                         if alone.run("sweep", *options(system == "store", seeds)).returncode == 0:
                             print(f"{bug}: {second} shows in none of the seeds even alone, and does not count")
                             continue
-                        print(f"{bug}: excuses {second}", flush=True)
+                        outcome = "excuses" if decision.has_passed else "ends too many seeds to pass, and hides"
+                        print(f"{bug}: {outcome} {second}", flush=True)
                     pairs.append(decision)
         print_rate(f"{system}, second bugs reported", pairs)
-        print_rate(f"{system}, unchanged builds blamed", unchanged)
+        print(f"{system}, second bugs that pass: {sum(it.has_passed for it in pairs)} of {len(pairs)}")
+        print_rate(f"{system}, unchanged builds blamed", [it for it in unchanged if it.has_main_swept])
+        if elsewhere := [it for it in unchanged if not it.has_main_swept]:
+            print_rate(f"{system}, unchanged builds blamed in a swarm that main has not swept", elsewhere)
     return 0
 
 

@@ -7,7 +7,7 @@ mod place;
 
 pub use compare::{Difference, difference};
 pub(crate) use compare::{
-    FilesOfBuilds, file_of, files_of, has_same_window, may_have_become, needs_more, window_of,
+    FilesOfBuilds, file_of, files_of, has_same_window, may_have_become, window_of,
 };
 pub(crate) use examine::{ExaminedRun, examine};
 pub use seed::internal::{FailureCause, FaultFamily};

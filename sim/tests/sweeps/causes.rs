@@ -50,6 +50,20 @@ fn one_bug_is_one_finding_and_is_known_in_every_swarm() {
     dir.run_wavetank(&format!("sweep variant {known} --new-only")).assert_exit_and_phrases(1, &[]);
 }
 
+#[test]
+fn a_failure_of_one_swarm_is_new_if_common_in_another_that_has_passed() {
+    let dir = project("causes_siblings");
+    let options = "--set check.always=fsync_before_use --known known.jsonl --vacuous-max 100%";
+    let line = r#"{"format":3,"scenario":"major","swarm_of":"store","class":"safety","check":"fsync_before_use","code":"vote_not_durable"}"#;
+    dir.write_file("known.jsonl", line);
+    let with_bug =
+        format!("sweep base {options} --seeds 0..6 --plant vote_before_fsync --new-only");
+    dir.run_wavetank(&with_bug).assert_exit_and_phrases(0, &["seen before"]);
+    dir.run_wavetank(&format!("sweep base {options} --seeds 0..6 --remember"))
+        .assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank(&with_bug).assert_exit_and_phrases(1, &["6 of 6 seeds, against 0 of 6"]);
+}
+
 /// The rule ends the run before the harm, so main never sees the second check fail first.
 #[test]
 #[ignore = "slow tier"]

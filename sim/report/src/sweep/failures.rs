@@ -58,6 +58,9 @@ impl SweepSummary<'_> {
         };
         let mut text = self.render_example(&label, failures.example);
         text.extend(describe_cause(failures).map(|cause| wrap_first_line(&cause, 8, 120)));
+        if !failures.is_known && self.tally.is_swarm_unswept(&failures.kinds[0].scenario) {
+            text += "        the known failures are of other swarms, so this one may be as old; --remember this swarm too\n";
+        }
         if let Some(before) = self.tally.exceeded_frequency(failures.kinds[0]) {
             let line = format!(
                 "much more frequent than before: {} of {} seeds, against {} of {}",

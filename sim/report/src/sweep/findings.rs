@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use host::text::is_toml;
 use kernel::origin;
 use kernel::sweep::SweepResult;
-use kernel::sweep::known::KnownFailures;
+use kernel::sweep::known::{KnownFailures, SwarmSample};
 
 use super::suite::ScenarioSweepReport;
 use super::{github, junit, markdown};
@@ -43,6 +43,8 @@ pub struct CiReporter {
     /// Whether several scenarios are swept, so that each failed seed is listed with its scenario.
     has_several_scenarios: bool,
     known_failures: KnownFailures,
+    /// The swarms remembered so far. The failures of later ones are absent from those that lack them.
+    swarm_samples: Vec<SwarmSample>,
     project_root: PathBuf,
     library_dir: &'static str,
     suites: Vec<ScenarioSweepReport>,
@@ -90,6 +92,7 @@ impl CiReporter {
             project_root,
             library_dir,
             suites: Vec::new(),
+            swarm_samples: Vec::new(),
             omissions: Vec::new(),
         })
     }
@@ -134,6 +137,8 @@ impl CiReporter {
                 known.forget(&suite.name);
             }
             result.tally.remember_in(&mut known, &suite.name, is_sample);
+            self.swarm_samples.extend(result.tally.swarm_sample(&suite.name).filter(|_| is_sample));
+            self.swarm_samples.iter().for_each(|sample| known.add_swarm_sample(sample));
             write_atomically(path, &known.to_text())?;
         }
         self.suites.push(suite);

@@ -117,7 +117,7 @@ pub(crate) fn has_same_window(one: &FailureCause, other: &FailureCause) -> bool 
 }
 
 /// Whether `one` needs a family of faults without which `other` has failed.
-pub(crate) fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
+fn needs_more(one: &FailureCause, other: &FailureCause) -> bool {
     one.needs.iter().any(|family| match family {
         // Nearly every fault also delays something.
         FaultFamily::Delay | FaultFamily::Other => other.needs_no_fault(),

@@ -1,7 +1,7 @@
 //! The file of known failures, which has one JSON object per line.
 //!
-//! - Format 3: format 2 with `causes`, `files`, `absent_in` and `swarm_of`. A line that needs none is written in format 2,
-//!   and stands for every cause of its kind.
+//! - Format 3: format 2 with `causes`, `files`, `absent_in`, `swarm_of` and `sibling_seeds`. A line that needs none is
+//!   written in format 2, and stands for every cause of its kind.
 //! - Format 2: `{format, scenario, class, check, code, place, also, frequency}`.
 //! - Format 1, without `format`: `{scenario, class, check, place}`, where `place` is the start of the
 //!   violation's text. Such a line stays as it is until its scenario is remembered again.
@@ -89,6 +89,10 @@ pub(super) struct KnownFailure {
     /// The node, if the scenario is one of its swarms. The failure is then known in the others too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_of: Option<String>,
+    /// The node's other swarms that were remembered with or after it, and their numbers of seeds. A swarm
+    /// that passed has no line of its own.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    sibling_seeds: BTreeMap<String, u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     causes: Vec<KnownCause>,
     /// The files that the examined runs changed, if a cause names one. They tell a renamed file from another.
@@ -113,6 +117,7 @@ impl KnownFailure {
             also: BTreeSet::new(),
             frequency: None,
             swarm_of: None,
+            sibling_seeds: BTreeMap::new(),
             causes: Vec::new(),
             files: BTreeSet::new(),
             absent_in: None,
@@ -151,6 +156,7 @@ impl KnownFailure {
         self.files.extend(earlier.files);
         if !is_sample {
             self.frequency = earlier.frequency.or(self.frequency);
+            self.sibling_seeds = earlier.sibling_seeds;
         }
     }
 
@@ -160,11 +166,22 @@ impl KnownFailure {
     }
 }
 
+/// The seeds of one swarm that were remembered.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct SwarmSample {
+    pub(super) node: String,
+    pub(super) scenario: String,
+    pub(super) seed_count: u64,
+}
+
 /// The contents of a file of known failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownFailures {
     /// `None` for a line in format 1.
     entries: BTreeMap<FailureKindKey, Option<KnownFailure>>,
+    /// The swarm for which [`Self::shared_with`] found only the failures of others.
+    unswept_swarm: Option<String>,
 }
 
 impl KnownFailures {
@@ -179,7 +196,8 @@ impl KnownFailures {
             parse_line(line)
                 .map_err(|why| Error::invalid_data(format!("{}:{number}: {why}", path.display())))
         };
-        Ok(KnownFailures { entries: lines.map(parse).collect::<Result<_, _>>()? })
+        let entries = lines.map(parse).collect::<Result<_, _>>()?;
+        Ok(KnownFailures { entries, unswept_swarm: None })
     }
 
     /// The text of the file.
@@ -232,17 +250,30 @@ impl KnownFailures {
         self.entries.insert(key, Some(failure));
     }
 
+    /// Notes a swarm's sample in the failures of the node's other swarms.
+    #[doc(hidden)]
+    pub fn add_swarm_sample(&mut self, sample: &SwarmSample) {
+        for entry in self.entries.values_mut().flatten() {
+            if entry.swarm_of.as_ref() == Some(&sample.node) && entry.scenario != sample.scenario {
+                entry.sibling_seeds.insert(sample.scenario.clone(), sample.seed_count);
+            }
+        }
+    }
+
     /// A copy in which `scenario` also has the failures of the other swarms of the node `swarm_of`, and
     /// those of the same storm under another hash.
     pub(super) fn shared_with(&self, scenario: &str, swarm_of: Option<&str>) -> KnownFailures {
         let mut known = self.clone();
+        let own_seed_count = self.sample_size(scenario);
         for entry in self.entries.values().flatten().filter(|it| it.scenario != scenario) {
             let is_sibling = swarm_of.is_some() && entry.swarm_of.as_deref() == swarm_of;
             let is_same_storm =
                 entry.format == FORMAT && without_hash(&entry.scenario) == without_hash(scenario);
             if is_sibling || is_same_storm {
-                let shared =
-                    KnownFailure { scenario: scenario.into(), frequency: None, ..entry.clone() };
+                // Unless this swarm has a line of its own, its sample did not have the failure.
+                let seeds = entry.sibling_seeds.get(scenario).copied().unwrap_or(own_seed_count);
+                let frequency = (is_sibling && seeds > 0).then_some(Frequency { failed: 0, seeds });
+                let shared = KnownFailure { scenario: scenario.into(), frequency, ..entry.clone() };
                 let own = known
                     .entries
                     .entry(shared.key())
@@ -255,7 +286,19 @@ impl KnownFailures {
                 own.also.extend(shared.also);
             }
         }
+        let has_lines = |it: &KnownFailures| it.entries.keys().any(|key| key.scenario == scenario);
+        if swarm_of.is_some()
+            && has_lines(&known)
+            && !has_lines(self)
+            && known.sample_size(scenario) == 0
+        {
+            known.unswept_swarm = Some(scenario.into());
+        }
         known
+    }
+
+    pub(super) fn is_swarm_unswept(&self, scenario: &str) -> bool {
+        self.unswept_swarm.as_deref() == Some(scenario)
     }
 
     /// The recorded causes of a kind.
@@ -357,7 +400,7 @@ mod tests {
         fn a_damaged_line_is_read_or_rejected(at in 0..LINE.len(), len in 0..9usize, insert in "[ -~]{0,4}") {
             let line = format!("{}{insert}{}", &LINE[..at], &LINE[(at + len).min(LINE.len())..]);
             if let Ok(entry) = parse_line(&line) {
-                let known = KnownFailures { entries: [entry.clone()].into() };
+                let known = KnownFailures { entries: [entry.clone()].into(), unswept_swarm: None };
                 prop_assert_eq!(parse_line(&known.to_text()), Ok(entry));
             }
         }

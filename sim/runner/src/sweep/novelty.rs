@@ -1,31 +1,27 @@
 //! Decides whether some failures of a known kind have a new cause.
 //!
-//! One bug has variants, and the sample of the known failures may have missed a rare one. So each
-//! confirmed trait of a cause is compared by itself, with the samples in which it was determined too.
-//! A trait that none of those has is new if it is seen often enough for how certain it is.
+//! One bug has variants, and the sample of the known failures may have missed some. So a value of a
+//! trait that no known failure has is weighed by two things: how unlikely it is that all its
+//! occurrences fall into this sweep, and how likely the known bug is to have unseen variants at all.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use seed::internal::{FailureCause, FaultFamily};
 
 use super::frequency::Frequency;
-use crate::root_cause::{file_of, has_same_window, needs_more, window_of};
+use crate::root_cause::{file_of, has_same_window, window_of};
 
-/// One failure suffices against this many known ones that all agree.
-const UNANIMOUS_COUNT_MIN: u64 = 8;
-/// Two suffice against this many.
-const KNOWN_COUNT_MIN: u64 = 3;
-/// One suffices against this many if each side needs a fault that the other does not.
-const OTHER_FAULTS_COUNT_MIN: u64 = 2;
-/// Otherwise the trait must be too common to have been missed, at this level.
+/// A value is new if the product of the two is at most this.
 const SIGNIFICANCE: f64 = 0.05;
-/// The level for a trait of which the known failures have several values, or one bug often has.
-const VARIED_SIGNIFICANCE: f64 = 0.01;
+/// However uniform the known failures are, one deviation must not decide in a much larger sweep.
+const VARIETY_MIN: f64 = 0.08;
+/// How much more often one bug has several values of a trait that is not [stable](Trait::is_stable).
+const UNSTABLE_VARIETY_FACTOR: f64 = 4.0;
 
 /// Something that replays have determined about a cause.
 #[derive(Clone, Copy)]
 enum Trait {
     Needs(FaultFamily),
-    NeedsAnyFault,
-    /// A bug that needs no fault also has runs that only fail with theirs, so only `true` can be new.
     FailsWithoutFaults,
     DroppedFile,
     DroppedOperation,
@@ -33,7 +29,7 @@ enum Trait {
     LostOperation,
 }
 
-#[derive(PartialEq)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Value<'a> {
     Flag(bool),
     Name(&'a str),
@@ -41,12 +37,11 @@ enum Value<'a> {
 
 impl Trait {
     /// Delays and other faults are left out, because nearly every fault can stand in for them.
-    const ALL: [Trait; 10] = [
+    const ALL: [Trait; 9] = [
         Trait::Needs(FaultFamily::PowerLoss),
         Trait::Needs(FaultFamily::Restart),
         Trait::Needs(FaultFamily::DiskError),
         Trait::Needs(FaultFamily::Clock),
-        Trait::NeedsAnyFault,
         Trait::FailsWithoutFaults,
         Trait::DroppedFile,
         Trait::DroppedOperation,
@@ -57,10 +52,14 @@ impl Trait {
     /// `None` if the replays left it open.
     fn of(self, cause: &FailureCause) -> Option<Value<'_>> {
         match self {
+            // Before a power loss, these only bring about the state that it destroys.
+            Trait::Needs(FaultFamily::DiskError | FaultFamily::Clock)
+                if cause.needs.contains(&FaultFamily::PowerLoss) =>
+            {
+                Some(Value::Flag(false))
+            }
             Trait::Needs(family) => (!cause.may_need.contains(&family))
                 .then(|| Value::Flag(cause.needs.contains(&family))),
-            Trait::NeedsAnyFault => (cause.may_need.is_empty() || !cause.needs.is_empty())
-                .then_some(Value::Flag(!cause.needs.is_empty())),
             Trait::FailsWithoutFaults => Some(Value::Flag(cause.needs_no_fault())),
             Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
             Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
@@ -71,16 +70,19 @@ impl Trait {
     }
 
     /// Whether one bug seldom has several values.
-    fn is_strong(self) -> bool {
+    fn is_stable(self) -> bool {
         matches!(
             self,
-            Trait::Needs(_) | Trait::NeedsAnyFault | Trait::FailsWithoutFaults | Trait::DroppedFile
+            Trait::Needs(FaultFamily::PowerLoss | FaultFamily::Restart)
+                | Trait::FailsWithoutFaults
+                | Trait::DroppedFile
         )
     }
-}
 
-fn needs_other_faults(one: &FailureCause, other: &FailureCause) -> bool {
-    needs_more(one, other) && needs_more(other, one)
+    /// Which faults lead to a bug depends on those that the scenario offers.
+    fn depends_on_scenario(self) -> bool {
+        matches!(self, Trait::Needs(_) | Trait::FailsWithoutFaults)
+    }
 }
 
 /// How many seeds one examined failure stands for, in the earlier sweep and in this one.
@@ -90,61 +92,81 @@ pub(crate) struct SeedsPerFailure {
     pub now: f64,
 }
 
-/// Whether `cause`, one of the examined causes `now`, is unlike the `known` ones, each with its count.
-pub(crate) fn is_novel(
-    cause: &FailureCause,
-    now: &[&FailureCause],
-    known: &[(&FailureCause, u64)],
-    seeds: SeedsPerFailure,
-) -> bool {
-    let is_new_trait = |tested: Trait| {
+/// The examined failures of one kind, in the known file and in this sweep.
+pub(crate) struct Samples<'a> {
+    /// Each with its count.
+    pub known: &'a [(&'a FailureCause, u64)],
+    pub now: &'a [&'a FailureCause],
+    pub seeds: SeedsPerFailure,
+    /// Whether this swarm has no sample, so that only others have shown what is known.
+    pub is_swarm_unswept: bool,
+}
+
+impl Samples<'_> {
+    /// Whether `cause`, which is one of `now`, is unlike the known ones.
+    pub fn is_novel(&self, cause: &FailureCause) -> bool {
+        // As with the file of a panic, one example is enough.
+        let functions: Vec<_> =
+            self.known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
+        let crashes_elsewhere = cause
+            .crashed_in
+            .as_ref()
+            .is_some_and(|it| !functions.is_empty() && !functions.contains(&it));
+        let mut traits = Trait::ALL
+            .into_iter()
+            .filter(|it| !(self.is_swarm_unswept && it.depends_on_scenario()));
+        // A line without causes stands for all.
+        !self.known.is_empty()
+            && (crashes_elsewhere
+                || !self.known.iter().any(|(it, _)| has_same_window(it, cause))
+                    && traits.any(|it| self.has_new_value(it, cause)))
+    }
+
+    fn has_new_value(&self, tested: Trait, cause: &FailureCause) -> bool {
         let Some(value) = tested.of(cause) else { return false };
-        if matches!(tested, Trait::FailsWithoutFaults) && !cause.needs_no_fault() {
+        let has_value = |it: &FailureCause| tested.of(it).is_some_and(|it| it == value);
+        // A bug that needs no fault also has runs that happen to pass without theirs.
+        let is_chance = matches!(tested, Trait::FailsWithoutFaults)
+            && cause.needs.is_empty()
+            && !cause.needs_no_fault();
+        if is_chance || self.known.iter().any(|(it, _)| has_value(it)) {
             return false;
         }
-        let earlier: Vec<_> =
-            known.iter().filter_map(|(it, count)| Some((tested.of(it)?, *count))).collect();
-        if earlier.is_empty() || earlier.iter().any(|(it, _)| *it == value) {
-            return false;
-        }
-        let before = Frequency { failed: 0, seeds: earlier.iter().map(|(_, count)| count).sum() };
-        let values = now.iter().filter_map(|it| tested.of(it));
-        let frequency = Frequency {
-            failed: values.clone().filter(|it| *it == value).count() as u64,
-            seeds: values.count() as u64,
+        let known_count = self.count_known(|_| true);
+        let open_count = self.count_known(|it| tested.of(it).is_none());
+        // A rare known bug has few examples, but all the seeds that passed lacked the value too.
+        let of_seeds = |failed: u64, examined: u64, factor: f64| Frequency {
+            failed,
+            seeds: (examined as f64 * factor.max(1.0)) as u64,
         };
+        // Where the replays left the trait open, it may have had the value: the more so, the fewer determined it.
+        let presumed_count = open_count / (known_count - open_count + 1);
+        let before = of_seeds(presumed_count, known_count, self.seeds.before);
+        let count = self.now.iter().filter(|it| has_value(it)).count() as u64;
+        let now = of_seeds(count, self.now.len() as u64, self.seeds.now);
+        now.p_value(before) * self.variety(tested) <= SIGNIFICANCE
+    }
+
+    fn count_known(&self, is_counted: impl Fn(&FailureCause) -> bool) -> u64 {
+        self.known.iter().filter(|(it, _)| is_counted(it)).map(|(_, count)| count).sum()
+    }
+
+    /// How likely the known bug is to have unseen values of a trait. After Good and Turing, that follows
+    /// the share of its failures that are unlike all others. In a cluster most are, because a change to
+    /// one fault shifts the whole run.
+    fn variety(&self, tested: Trait) -> f64 {
+        let mut counts = BTreeMap::new();
+        for (cause, count) in self.known {
+            let value = tested.of(cause);
+            *counts.entry((&cause.needs, &cause.may_need, value)).or_insert(0) += count;
+        }
+        let unique_count = counts.values().filter(|count| **count == 1).count();
+        let share = (2 * unique_count + 1) as f64 / (self.count_known(|_| true) + 1) as f64;
+        let values: BTreeSet<_> = counts.keys().filter_map(|(.., it)| it.as_ref()).collect();
         // A bug that has shown several values may have more, as with a file for each key.
-        let is_unanimous = earlier.iter().all(|(it, _)| *it == earlier[0].0);
-        let count_min = match frequency.failed {
-            _ if known.iter().all(|(it, _)| needs_other_faults(cause, it)) => {
-                OTHER_FAULTS_COUNT_MIN
-            }
-            0 | 1 => UNANIMOUS_COUNT_MIN,
-            _ => KNOWN_COUNT_MIN,
-        };
-        // A rare known bug has few examples, but all the seeds that passed lacked the trait too.
-        let of_seeds = |it: Frequency, factor: f64| Frequency {
-            seeds: (it.seeds as f64 * factor.max(1.0)) as u64,
-            ..it
-        };
-        let p_value_of_seeds =
-            of_seeds(frequency, seeds.now).p_value(of_seeds(before, seeds.before));
-        tested.is_strong()
-            && is_unanimous
-            && (before.seeds >= count_min || p_value_of_seeds <= SIGNIFICANCE)
-            || is_unanimous && p_value_of_seeds <= VARIED_SIGNIFICANCE
-            || frequency.p_value(before)
-                <= if is_unanimous { SIGNIFICANCE } else { VARIED_SIGNIFICANCE }
-    };
-    // As with the file of a panic, one example is enough.
-    let functions: Vec<_> = known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
-    let crashes_elsewhere = cause
-        .crashed_in
-        .as_ref()
-        .is_some_and(|it| !functions.is_empty() && !functions.contains(&it));
-    crashes_elsewhere
-        || !known.iter().any(|(it, _)| has_same_window(it, cause))
-            && Trait::ALL.into_iter().any(is_new_trait)
+        let is_stable = tested.is_stable() && values.len() <= 1;
+        share.max(VARIETY_MIN) * if is_stable { 1.0 } else { UNSTABLE_VARIETY_FACTOR }
+    }
 }
 
 #[cfg(test)]
@@ -155,12 +177,11 @@ mod tests {
         serde_json::from_str(text).unwrap()
     }
 
-    fn is_novel(
-        cause: &FailureCause,
-        now: &[&FailureCause],
-        known: &[(&FailureCause, u64)],
-    ) -> bool {
-        super::is_novel(cause, now, known, SeedsPerFailure::default())
+    fn samples<'a>(
+        now: &'a [&'a FailureCause],
+        known: &'a [(&'a FailureCause, u64)],
+    ) -> Samples<'a> {
+        Samples { known, now, seeds: SeedsPerFailure::default(), is_swarm_unswept: false }
     }
 
     #[test]
@@ -168,19 +189,62 @@ mod tests {
         let vague = cause(r#"{"may_need": ["power_loss", "restart"]}"#);
         let calm = cause("{}");
         let now = [&calm, &calm, &calm, &calm, &calm, &vague, &vague];
+        let known = [(&vague, 1)];
         let seeds = SeedsPerFailure { before: 70.0, now: 10.0 };
-        assert!(super::is_novel(&calm, &now, &[(&vague, 1)], seeds));
-        assert!(!is_novel(&vague, &now, &[(&calm, 30)]));
+        assert!(Samples { seeds, ..samples(&now, &known) }.is_novel(&calm));
+        assert!(!samples(&now, &[(&calm, 30)]).is_novel(&vague));
     }
 
     #[test]
     fn a_confirmed_difference_is_new_only_against_enough_known_failures() {
         let restart = cause(r#"{"needs": ["restart"]}"#);
         let power = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "write log"}"#);
-        assert!(is_novel(&power, &[&restart, &power], &[(&restart, 8)]));
-        assert!(!is_novel(&power, &[&restart, &power], &[(&restart, 7)]));
-        assert!(is_novel(&power, &[&restart, &power, &power], &[(&restart, 3)]));
-        assert!(!is_novel(&power, &[&power, &power], &[(&restart, 30), (&power, 1)]));
+        assert!(samples(&[&restart, &power], &[(&restart, 6)]).is_novel(&power));
+        assert!(!samples(&[&restart, &power], &[(&restart, 3)]).is_novel(&power));
+        assert!(samples(&[&restart, &power, &power], &[(&restart, 3)]).is_novel(&power));
+        assert!(!samples(&[&power, &power], &[(&restart, 30), (&power, 1)]).is_novel(&power));
+    }
+
+    #[test]
+    fn one_deviation_is_not_new_in_a_much_larger_sweep() {
+        let restart = cause(r#"{"needs": ["restart"]}"#);
+        let power = cause(r#"{"needs": ["power_loss", "restart"]}"#);
+        let mut now = [&restart; 100];
+        now[0] = &power;
+        assert!(!samples(&now, &[(&restart, 20)]).is_novel(&power));
+        assert!(samples(&now[..20], &[(&restart, 20)]).is_novel(&power));
+    }
+
+    /// The known failures are those of `vote_for_stale_log`, and so are the others.
+    #[test]
+    fn known_failures_that_all_differ_leave_room_for_more_variants() {
+        let known = [
+            r#"{"may_need": ["power_loss", "restart", "delay"]}"#,
+            r#"{"may_need": ["delay"]}"#,
+            r#"{"needs": ["delay"]}"#,
+            r#"{"needs": ["delay"], "may_need": ["other"]}"#,
+            r#"{"needs": ["other"]}"#,
+            r#"{"needs": ["other"], "may_need": ["delay"]}"#,
+        ]
+        .map(cause);
+        let (delay, restart) = (&known[2], &cause(r#"{"needs": ["restart", "delay"]}"#));
+        let now = [restart, restart, delay, delay];
+        assert!(!samples(&now, &known.each_ref().map(|it| (it, 1))).is_novel(restart));
+        assert!(samples(&now, &[(delay, 6)]).is_novel(restart));
+    }
+
+    #[test]
+    fn in_an_unswept_swarm_other_faults_are_not_new_but_another_file_is() {
+        let of = |needs: &str, file: &str| {
+            cause(&format!(r#"{{"needs": [{needs}], "dropped": "write {file}"}}"#))
+        };
+        let log = of(r#""power_loss", "restart""#, "log");
+        let snapshot = of(r#""power_loss", "restart""#, "snapshot");
+        let calm = cause("{}");
+        let (now, known) = ([&calm, &calm, &snapshot, &snapshot], [(&log, 30)]);
+        assert!(samples(&now, &known).is_novel(&calm));
+        let unswept = Samples { is_swarm_unswept: true, ..samples(&now, &known) };
+        assert!(!unswept.is_novel(&calm) && unswept.is_novel(&snapshot));
     }
 
     #[test]
@@ -188,8 +252,8 @@ mod tests {
         let restart = cause(r#"{"needs": ["restart"]}"#);
         let vague = cause(r#"{"may_need": ["power_loss", "restart", "disk_error"]}"#);
         let power = cause(r#"{"needs": ["power_loss", "restart"]}"#);
-        assert!(!is_novel(&vague, &[&vague; 9], &[(&restart, 30)]));
-        assert!(is_novel(&power, &[&power], &[(&restart, 30), (&vague, 5)]));
+        assert!(!samples(&[&vague; 9], &[(&restart, 30)]).is_novel(&vague));
+        assert!(samples(&[&power], &[(&restart, 30), (&vague, 5)]).is_novel(&power));
     }
 
     #[test]
@@ -197,7 +261,8 @@ mod tests {
         let of =
             |file| cause(&format!(r#"{{"needs": ["power_loss"], "dropped": "write {file}"}}"#));
         let [ann, bob, cy] = ["ann", "bob", "cy"].map(of);
-        assert!(!is_novel(&cy, &[&ann, &cy, &cy], &[(&ann, 5), (&bob, 5)]));
-        assert!(is_novel(&cy, &[&ann, &cy, &cy], &[(&ann, 10)]));
+        let now = [&ann, &ann, &bob, &cy, &cy, &ann, &bob];
+        assert!(!samples(&now, &[(&ann, 5), (&bob, 5)]).is_novel(&cy));
+        assert!(samples(&now, &[(&ann, 10)]).is_novel(&cy));
     }
 }

@@ -11,7 +11,7 @@ use crate::replayer::work_of;
 use crate::result::SeedResult;
 use crate::root_cause::{Difference, FailureCause, FilesOfBuilds, difference};
 use crate::sweep::known::{FailureKindKey, Frequency, Symptom};
-use crate::sweep::novelty::{SeedsPerFailure, is_novel};
+use crate::sweep::novelty::{Samples, SeedsPerFailure};
 
 /// The most failures of one kind from which a sample is drawn.
 const CANDIDATES_MAX: usize = 2_000;
@@ -120,6 +120,12 @@ impl SweepTally {
         all
     }
 
+    /// Whether failures are known in other swarms of the node, while `scenario` has never been remembered.
+    #[doc(hidden)]
+    pub fn is_swarm_unswept(&self, scenario: &str) -> bool {
+        self.known_failures.is_swarm_unswept(scenario)
+    }
+
     /// For each examined failure of a kind, whether the known failures lack its cause.
     fn find_new_causes(&self, key: &FailureKindKey, failures: &FailuresOfKind) -> Vec<bool> {
         let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
@@ -146,11 +152,13 @@ impl SweepTally {
                 now: per_failure(current, now.len() as u64),
             }
         });
+        let is_swarm_unswept = self.is_swarm_unswept(&key.scenario);
         let is_new = |failure: &ExaminedFailure| {
             let renamed: Vec<_> =
                 known.iter().map(|it| files.follow_renames(&it.cause, &failure.cause)).collect();
             let known: Vec<_> = renamed.iter().zip(known.iter().map(|it| it.count)).collect();
-            (!is_known_kind || is_novel(&failure.cause, &now, &known, seeds))
+            let samples = Samples { known: &known, now: &now, seeds, is_swarm_unswept };
+            (!is_known_kind || samples.is_novel(&failure.cause))
                 && !self.known_failures.explains_other_kind(symptom, &failure.cause)
         };
         let mut are_new: Vec<bool> = failures.examined.iter().map(is_new).collect();

@@ -11,7 +11,9 @@ use super::{FailedSeed, FailureExample, FailuresOfKind, SweepTally};
 use crate::result::SeedResult;
 use crate::saved_plans::KnownFailureFilter;
 use crate::signature::violation_signature;
-use crate::sweep::known::{FailureKindKey, Frequency, KnownFailure, KnownFailures, MESSAGE_CODE};
+use crate::sweep::known::{
+    FailureKindKey, Frequency, KnownFailure, KnownFailures, MESSAGE_CODE, SwarmSample,
+};
 use crate::sweep::reworded::legacy_violation_text;
 use crate::text::truncate_with_ellipsis;
 
@@ -152,6 +154,13 @@ impl SweepTally {
         let active_count = self.seed_count - self.low_activity_seeds.count;
         let limit = u128::from(self.hidden_ratio_max().0) * u128::from(active_count);
         self.fail_on_new_only && !self.is_biased_sample && hidden > limit
+    }
+
+    /// The seeds of this sweep of `scenario`, if it is a swarm and they are representative.
+    #[doc(hidden)]
+    pub fn swarm_sample(&self, scenario: &str) -> Option<SwarmSample> {
+        let node = self.swarm_of.clone().filter(|_| !self.is_biased_sample)?;
+        Some(SwarmSample { node, scenario: scenario.into(), seed_count: self.fresh_count() })
     }
 
     /// Adds the sweep's failures to `known`. With `is_sample`, it also removes those of `scenario` that
