@@ -33,7 +33,7 @@ const TRIAL_WORK_MAX: u64 = 4 * WORK_PER_SECOND;
 /// The cause of a run that costs more is not examined.
 const EXAMINED_WORK_MAX: u64 = 2 * WORK_PER_SECOND;
 const TRIALS_MAX: u64 = 48;
-/// The last faults alone, up to this many, are anchored if enough of so many variations fail with them.
+/// The last faults alone, up to this many, are anchored if enough trials fail with them.
 const SHORTENED_FAULTS_MAX: usize = 3;
 const SHORTENING_TRIALS: u64 = 12;
 const SHORTENING_HITS_MIN: u64 = 3;

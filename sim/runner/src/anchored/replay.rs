@@ -1,5 +1,5 @@
 //! What `--plan` does with an anchored plan: if the plan does not fail as it is, the search looks for a
-//! run that does. That run is saved as a plan of its own, so every tool then sees an ordinary replay.
+//! run that does. That run is saved as a separate plan, so every tool then sees an ordinary replay.
 
 use std::path::Path;
 

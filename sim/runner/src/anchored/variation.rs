@@ -2,7 +2,7 @@
 //!
 //! A variation must be a run that the scenario allows, or a correct system might fail it. So faults keep
 //! their kinds, parameters and order, those that did not overlap still do not, a longer duration comes
-//! from the scenario's own entries, and hosts change places only if the scenario treats all alike.
+//! from the scenario's own entries, and hosts change places only if the scenario treats all equally.
 //! Whether it has kept the [roles](super::roles) is known only afterwards.
 
 use std::collections::BTreeMap;

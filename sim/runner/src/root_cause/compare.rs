@@ -51,7 +51,7 @@ pub(crate) fn may_have_become(
     cause: &FailureCause,
     run: &OutcomeWithEvidence,
 ) -> bool {
-    // The search goes on after a run that it excuses. Most runs lose the same operation again, and
+    // The search continues after a run that it excuses. Most runs lose the same operation again, and
     // most of those in a window confirm it.
     if recorded.lost.is_some() && cause.lost.is_some() && recorded.lost != cause.lost {
         return false;

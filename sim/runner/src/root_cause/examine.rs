@@ -278,7 +278,7 @@ impl Examination<'_> {
         FaultFamily::of(self.replayer.registry.fault_properties(&fault.kind))
     }
 
-    /// The faults with the one at `index` left out, and then with each milder kind in its place.
+    /// The faults without the one at `index`, and then with each milder kind in its place.
     fn milder_than(&self, faults: &Faults, index: usize) -> Vec<Faults> {
         let registry = self.replayer.registry;
         let properties = registry.fault_properties(&faults.planned[index].kind);

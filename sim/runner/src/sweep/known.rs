@@ -90,7 +90,7 @@ pub(super) struct KnownFailure {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_of: Option<String>,
     /// The node's other swarms that were remembered with or after it, and their numbers of seeds. A swarm
-    /// that passed has no line of its own.
+    /// that passed has no line.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     sibling_seeds: BTreeMap<String, u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -270,7 +270,7 @@ impl KnownFailures {
             let is_same_storm =
                 entry.format == FORMAT && without_hash(&entry.scenario) == without_hash(scenario);
             if is_sibling || is_same_storm {
-                // Unless this swarm has a line of its own, its sample did not have the failure.
+                // Unless this swarm has a line for it, its sample did not have the failure.
                 let seeds = entry.sibling_seeds.get(scenario).copied().unwrap_or(own_seed_count);
                 let frequency = (is_sibling && seeds > 0).then_some(Frequency { failed: 0, seeds });
                 let shared = KnownFailure { scenario: scenario.into(), frequency, ..entry.clone() };
@@ -279,7 +279,7 @@ impl KnownFailures {
                     .entry(shared.key())
                     .or_insert_with(|| Some(KnownFailure { causes: Vec::new(), ..shared.clone() }));
                 let Some(own) = own else { continue };
-                // A line without causes goes on standing for all of them.
+                // A line without causes still stands for all of them.
                 if !own.causes.is_empty() || !self.entries.contains_key(&own.key()) {
                     shared.causes.into_iter().for_each(|it| own.add_cause(it.cause, it.count));
                 }

@@ -36,7 +36,7 @@ enum Value<'a> {
 }
 
 impl Trait {
-    /// Delays and other faults are left out, because nearly every fault can stand in for them.
+    /// Delays and other faults are ignored, because nearly every fault can stand in for them.
     const ALL: [Trait; 9] = [
         Trait::Needs(FaultFamily::PowerLoss),
         Trait::Needs(FaultFamily::Restart),

@@ -162,7 +162,7 @@ impl SweepTally {
                 && !self.known_failures.explains_other_kind(symptom, &failure.cause)
         };
         let mut are_new: Vec<bool> = failures.examined.iter().map(is_new).collect();
-        // The kind has no sample of its own, so a few variants that fit no other kind prove nothing.
+        // The kind has no earlier sample, so a few variants that fit no other kind prove nothing.
         if !is_known_kind && 4 * are_new.iter().filter(|it| **it).count() <= are_new.len() {
             are_new.fill(false);
         }

@@ -164,7 +164,7 @@ impl SweepTally {
     }
 
     /// Adds the sweep's failures to `known`. With `is_sample`, it also removes those of `scenario` that
-    /// so many seeds would have shown again.
+    /// its seeds would have shown again.
     #[doc(hidden)]
     pub fn remember_in(&self, known: &mut KnownFailures, scenario: &str, is_sample: bool) {
         let is_sample = is_sample && !self.is_biased_sample;
