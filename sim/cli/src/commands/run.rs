@@ -257,6 +257,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
             let mut findings = findings.clone();
             findings.detailed_trace = None;
+            // Only the HTML report has asked for them.
+            findings.needed_faults.take_if(|_| !findings.fails_without_faults);
             print_stdout(
                 &RunReport { outcome, findings: &findings, ..page }.render_after_opening(),
             );
