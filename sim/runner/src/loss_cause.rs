@@ -14,7 +14,7 @@ use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
 use seed::internal::{Cancellation, Onset, RunError, format_seconds, try_run_until};
-use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence};
+use seed::outcome::{FailureClass, OutcomeWithEvidence};
 use seed::plan::FiredFault;
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -105,18 +105,22 @@ pub fn add_power_loss_note_until(
     }
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
     // With another loss, a node may compute for ever. The result is `None` once the time is up.
-    let replay = |options: &Options, probe: Arc<Probe>| -> Result<Option<Outcome>, Error> {
+    let replay = |options: &Options,
+                  probe: Arc<Probe>|
+     -> Result<Option<OutcomeWithEvidence>, Error> {
         let until = Cancellation::when(stop);
         let registry = session.registry;
         match try_run_until(scenario, registry, options, Default::default(), Some(probe), until) {
-            Ok(run) => Ok(Some(run.outcome)),
+            Ok(run) => Ok(Some(run)),
             Err(RunError::Cancelled { .. }) => Ok(None),
             Err(error) => Err(Error::of_run("", &error)),
         }
     };
+    let fails_check = |run: &OutcomeWithEvidence| {
+        run.outcome.violations.first().is_some_and(|it| it.check == violation.check)
+    };
     let fails = |options: &Options, probe: Probe| -> Result<Option<bool>, Error> {
-        let outcome = replay(options, Arc::new(probe))?;
-        Ok(outcome.map(|it| it.violations.first().is_some_and(|it| it.check == violation.check)))
+        Ok(replay(options, Arc::new(probe))?.as_ref().map(fails_check))
     };
     let keeping_faults = |is_kept: &dyn Fn(&FiredFault) -> bool| {
         with_only_faults(
@@ -144,9 +148,12 @@ pub fn add_power_loss_note_until(
     if run.first_lossy_power_loss_at.is_none_or(|at| at > violated_at) {
         return Ok(());
     }
-    let fails_with = |options: &Options, number: usize, loss: &Loss| {
-        fails(options, Probe { forced_loss: Some((number, loss.clone())), ..Probe::default() })
+    let forcing = |number: usize, loss: &Loss| Probe {
+        forced_loss: Some((number, loss.clone())),
+        ..Probe::default()
     };
+    let fails_with =
+        |options: &Options, number: usize, loss: &Loss| fails(options, forcing(number, loss));
     // Lost data seldom causes a hang, and one replay in which nothing is lost rules out all losses.
     if run.outcome.class == Some(FailureClass::Liveness)
         && fails_with(&options, 0, &Loss::default())? != Some(false)
@@ -162,7 +169,7 @@ pub fn add_power_loss_note_until(
     };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });
-    if replay(&options, probe.clone())?.is_none_or(|it| it.digest != run.outcome.digest) {
+    if replay(&options, probe.clone())?.is_none_or(|it| it.outcome.digest != run.outcome.digest) {
         return Ok(());
     }
     let power_losses = std::mem::take(&mut probe.observed().power_losses);
@@ -195,8 +202,16 @@ pub fn add_power_loss_note_until(
         }
         let reducer = Reducer::new(&power_loss.recording, power_loss.model, Path::new(directory));
         let mut is_complete = true;
+        // The note should be about the read that the report shows. After an earlier loss, the load
+        // goes differently in each replay, so any read must do.
+        let is_final = power_loss.at_ns >= run.load_began_ns + run.outcome.load_ns;
+        let shown_read = blamed_operation(run).filter(|_| is_final && !has_later_faults);
+        let is_same = |other: OutcomeWithEvidence| {
+            fails_check(&other) && (shown_read.is_none() || blamed_operation(&other) == shown_read)
+        };
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
-            let fails = fails_with(&confirming, number, loss).unwrap_or(Some(false));
+            let replayed = replay(&confirming, Arc::new(forcing(number, loss)));
+            let fails = replayed.map_or(Some(false), |it| it.map(is_same));
             is_complete &= fails.is_some();
             fails
         });
@@ -229,6 +244,11 @@ pub fn add_power_loss_note_until(
             .extend(hint.map(|text| RunNote::new(NoteKind::Hint, violated_at, "", text)));
     }
     Ok(())
+}
+
+/// The request and the response that a run's violation is about.
+fn blamed_operation(run: &OutcomeWithEvidence) -> Option<&str> {
+    run.evidence.violation_operations.iter().find(|it| it.blamed).map(|it| it.text.as_str())
 }
 
 /// A torn log on one replica loses a write only if other faults keep that write from another
