@@ -37,7 +37,9 @@ const MISS_RATE: f64 = 0.002;
 pub struct SearchReport {
     /// The number of varied runs.
     pub runs: u64,
-    /// Whether one of them has failed.
+    /// The number that the rarity of the failure calls for. The limit on work may allow fewer.
+    pub planned_runs: u64,
+    /// Whether a run has failed.
     #[serde(rename = "failed")]
     pub has_failed: bool,
     /// Those in which every fault fired where it is anchored, and that passed.
@@ -77,14 +79,23 @@ impl fmt::Display for SearchReport {
             Some(site) => write!(
                 formatter,
                 "no longer reaches its situation: none of {runs} runs did `{site}`. If your fix \
-                 has removed that step, delete the plan; otherwise change the test so that it occurs"
+                 has removed that step, set `required = false` in the plan; otherwise change the test \
+                 so that it occurs"
             ),
             None => write!(
                 formatter,
                 "no longer reaches its situation: none of {runs} runs fired all its faults and \
                  passed. Shrink a failing seed again, or delete the plan"
             ),
+        }?;
+        if *reached > 0 && *runs < self.planned_runs {
+            let planned = self.planned_runs;
+            write!(
+                formatter,
+                "; but so rare a failure needs {planned} runs, and there was time for {runs}"
+            )?;
         }
+        Ok(())
     }
 }
 
@@ -156,6 +167,7 @@ impl AnchoredSearch<'_> {
             self.anchors.by_fault.values().flat_map(|it| &it.site).find(|it| it.is_required);
         let is_timed = required.is_none() && !self.anchors.by_fault.is_empty();
         let runs_max = run_count(self.anchors).max(if is_timed { TIMED_RUNS_MIN } else { 0 });
+        report.planned_runs = runs_max;
         while report.runs < runs_max && (report.runs < RUNS_MIN || replayer.work() < WORK_MAX) {
             let round = run_round(&replayer, subject, report.runs, &mut seen, self.jobs)?;
             for (variation, run) in round {
@@ -269,6 +281,16 @@ fn exact_options(variation: &Variation, run: &OutcomeWithEvidence) -> Options {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_search_that_ran_out_of_time_does_not_just_say_that_it_held() {
+        let text = |planned_runs| {
+            SearchReport { runs: 16, reached: 9, planned_runs, ..SearchReport::default() }
+                .to_string()
+        };
+        assert!(text(16).ends_with("9 times and held"), "{}", text(16));
+        assert!(text(600).ends_with("needs 600 runs, and there was time for 16"), "{}", text(600));
+    }
 
     #[test]
     fn a_rarer_failure_gets_more_runs() {
