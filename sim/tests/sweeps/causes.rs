@@ -53,15 +53,16 @@ fn one_bug_is_one_finding_and_is_known_in_every_swarm() {
 #[test]
 fn a_failure_of_one_swarm_is_new_if_common_in_another_that_has_passed() {
     let dir = project("causes_siblings");
+    write_variant(&dir, "major", "ci.weight = 3\nduration = '1500ms'");
     let options = "--set check.always=fsync_before_use --known known.jsonl --vacuous-max 100%";
-    let line = r#"{"format":3,"scenario":"major","swarm_of":"store","class":"safety","check":"fsync_before_use","code":"vote_not_durable"}"#;
+    let line = r#"{"format":3,"scenario":"base","swarm_of":"store","class":"safety","check":"fsync_before_use","code":"vote_not_durable"}"#;
     dir.write_file("known.jsonl", line);
     let with_bug =
-        format!("sweep base {options} --seeds 0..6 --plant vote_before_fsync --new-only");
+        format!("sweep major {options} --seeds 0..3 --plant vote_before_fsync --new-only");
     dir.run_wavetank(&with_bug).assert_exit_and_phrases(0, &["seen before"]);
-    dir.run_wavetank(&format!("sweep base {options} --seeds 0..6 --remember"))
+    dir.run_wavetank(&format!("sweep major {options} --seeds 0..8 --remember"))
         .assert_exit_and_phrases(0, &[]);
-    dir.run_wavetank(&with_bug).assert_exit_and_phrases(1, &["6 of 6 seeds, against 0 of 6"]);
+    dir.run_wavetank(&with_bug).assert_exit_and_phrases(1, &["3 of 3 seeds, against 0 of 8"]);
 }
 
 /// The rule ends the run before the harm, so main never sees the second check fail first.

@@ -155,6 +155,7 @@ impl FailurePolicy {
     pub(super) fn empty_tally(&self, scenario: &Scenario, shards: u64, is_fix: bool) -> SweepTally {
         let mut tally = SweepTally::new(shards, self.inconclusive_tolerance);
         tally.swarm_of = (ci_weight(scenario) > 0).then(|| scenario.cluster.node.0.clone());
+        tally.is_cluster = scenario.cluster.hosts > 1;
         tally.known_failures =
             self.known_failures.shared_with(&scenario.name, tally.swarm_of.as_deref());
         tally.known_failure_kinds = tally.known_failures.kinds();

@@ -311,7 +311,12 @@ impl KnownFailures {
     }
 
     /// Whether a known failure of another kind in the same scenario looks like the same bug.
-    pub(super) fn explains_other_kind(&self, symptom: Symptom<'_>, cause: &FailureCause) -> bool {
+    pub(super) fn explains_other_kind(
+        &self,
+        symptom: Symptom<'_>,
+        cause: &FailureCause,
+        is_isolated: bool,
+    ) -> bool {
         // A vague cause fits any other. It explains neither a failure without faults, nor one that
         // the causes of its own kind do not.
         let has_own_causes = !self.causes_of(symptom.kind).is_empty();
@@ -329,7 +334,7 @@ impl KnownFailures {
                     .causes
                     .iter()
                     .filter(can_explain)
-                    .any(|it| symptom.is_explained_by(cause, known, &it.cause))
+                    .any(|it| symptom.is_explained_by(cause, known, &it.cause, is_isolated))
         })
     }
 
@@ -341,6 +346,17 @@ impl KnownFailures {
     pub(super) fn sample_size(&self, scenario: &str) -> u64 {
         let entries = self.entries.values().flatten().filter(|entry| entry.scenario == scenario);
         entries.filter_map(|entry| Some(entry.frequency?.seeds)).max().unwrap_or(0)
+    }
+
+    /// Like [`Self::sample_size`], but an unswept swarm has that of the swarm with the most seeds.
+    pub(super) fn shared_sample_size(&self, scenario: &str) -> u64 {
+        if !self.is_swarm_unswept(scenario) {
+            return self.sample_size(scenario);
+        }
+        let entries = self.entries.values().flatten();
+        let node = entries.clone().find(|it| it.scenario == scenario).map(|it| &it.swarm_of);
+        let siblings = entries.filter(|it| Some(&it.swarm_of) == node);
+        siblings.filter_map(|it| Some(it.frequency?.seeds)).max().unwrap_or(0)
     }
 
     /// The number of entries that have a frequency.

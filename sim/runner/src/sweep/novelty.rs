@@ -63,7 +63,8 @@ impl Trait {
             Trait::FailsWithoutFaults => Some(Value::Flag(cause.needs_no_fault())),
             Trait::DroppedFile => cause.dropped.as_deref().map(file_of).map(Value::Name),
             Trait::DroppedOperation => cause.dropped.as_deref().map(Value::Name),
-            Trait::Site => (cause.needs.contains(&FaultFamily::Restart))
+            // A search aims at every site, and a write that is never synced is lost at any of them.
+            Trait::Site => (cause.needs.contains(&FaultFamily::Restart) && cause.dropped.is_none())
                 .then(|| Value::Name(window_of(cause).unwrap_or_default())),
             Trait::LostOperation => cause.lost.as_deref().map(Value::Name),
         }
@@ -102,49 +103,84 @@ pub(crate) struct Samples<'a> {
     pub is_swarm_unswept: bool,
 }
 
+/// A value that no known failure has.
+#[derive(Clone, Copy)]
+struct Deviation {
+    /// How likely the known bug is to have unseen values of the trait.
+    variety: f64,
+    /// The known failures that may have had the value, because their replays left the trait open.
+    presumed_count: u64,
+}
+
+impl Deviation {
+    fn is_as_telling_as(self, other: Deviation) -> bool {
+        self.presumed_count <= other.presumed_count && self.variety <= 2.0 * other.variety
+    }
+}
+
 impl Samples<'_> {
-    /// Whether `cause`, which is one of `now`, is unlike the known ones.
-    pub fn is_novel(&self, cause: &FailureCause) -> bool {
-        // As with the file of a panic, one example is enough.
-        let functions: Vec<_> =
-            self.known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
-        let crashes_elsewhere = cause
-            .crashed_in
-            .as_ref()
-            .is_some_and(|it| !functions.is_empty() && !functions.contains(&it));
-        let mut traits = Trait::ALL
-            .into_iter()
-            .filter(|it| !(self.is_swarm_unswept && it.depends_on_scenario()));
-        // A line without causes stands for all.
-        !self.known.is_empty()
-            && (crashes_elsewhere
-                || !self.known.iter().any(|(it, _)| has_same_window(it, cause))
-                    && traits.any(|it| self.has_new_value(it, cause)))
+    /// For each failure of `now`, whether it is unlike the known ones.
+    pub fn find_novel(&self) -> Vec<bool> {
+        let deviations: Vec<_> = self.now.iter().map(|it| self.deviations_of(it)).collect();
+        // A second bug has variants too, so the failures that deviate in other traits count as well.
+        let is_significant = |tested: &Deviation| {
+            let others =
+                deviations.iter().filter(|all| all.iter().any(|it| it.is_as_telling_as(*tested)));
+            self.p_value(others.count() as u64, tested.presumed_count) * tested.variety
+                <= SIGNIFICANCE
+        };
+        let is_novel = |(cause, own): (&&FailureCause, &Vec<Deviation>)| {
+            self.crashes_elsewhere(cause) || own.iter().any(is_significant)
+        };
+        self.now.iter().zip(&deviations).map(is_novel).collect()
     }
 
-    fn has_new_value(&self, tested: Trait, cause: &FailureCause) -> bool {
-        let Some(value) = tested.of(cause) else { return false };
-        let has_value = |it: &FailureCause| tested.of(it).is_some_and(|it| it == value);
-        // A bug that needs no fault also has runs that happen to pass without theirs.
-        let is_chance = matches!(tested, Trait::FailsWithoutFaults)
-            && cause.needs.is_empty()
-            && !cause.needs_no_fault();
-        if is_chance || self.known.iter().any(|(it, _)| has_value(it)) {
-            return false;
+    /// As with the file of a panic, one example is enough.
+    fn crashes_elsewhere(&self, cause: &FailureCause) -> bool {
+        let functions: Vec<_> =
+            self.known.iter().filter_map(|(it, _)| it.crashed_in.as_ref()).collect();
+        cause
+            .crashed_in
+            .as_ref()
+            .is_some_and(|it| !functions.is_empty() && !functions.contains(&it))
+    }
+
+    fn deviations_of(&self, cause: &FailureCause) -> Vec<Deviation> {
+        // A line without causes stands for all.
+        if self.known.is_empty() || self.known.iter().any(|(it, _)| has_same_window(it, cause)) {
+            return Vec::new();
         }
-        let known_count = self.count_known(|_| true);
-        let open_count = self.count_known(|it| tested.of(it).is_none());
+        let is_unseen = |tested: &Trait| {
+            // A bug that needs no fault also has runs that happen to pass without theirs.
+            let is_chance = matches!(tested, Trait::FailsWithoutFaults)
+                && cause.needs.is_empty()
+                && !cause.needs_no_fault();
+            let is_compared = !(is_chance || self.is_swarm_unswept && tested.depends_on_scenario());
+            let value = tested.of(cause);
+            is_compared
+                && value.is_some()
+                && self.known.iter().all(|(it, _)| tested.of(it) != value)
+        };
+        let deviation = |tested: Trait| {
+            let open_count = self.count_known(|it| tested.of(it).is_none());
+            let determined_count = self.count_known(|_| true) - open_count;
+            Deviation {
+                variety: self.variety(tested),
+                presumed_count: open_count / (determined_count + 1),
+            }
+        };
+        Trait::ALL.into_iter().filter(is_unseen).map(deviation).collect()
+    }
+
+    /// The probability that failures fall so unevenly on this sweep and the earlier one.
+    fn p_value(&self, count: u64, earlier_count: u64) -> f64 {
         // A rare known bug has few examples, but all the seeds that passed lacked the value too.
         let of_seeds = |failed: u64, examined: u64, factor: f64| Frequency {
             failed,
             seeds: (examined as f64 * factor.max(1.0)) as u64,
         };
-        // Where the replays left the trait open, it may have had the value: the more so, the fewer determined it.
-        let presumed_count = open_count / (known_count - open_count + 1);
-        let before = of_seeds(presumed_count, known_count, self.seeds.before);
-        let count = self.now.iter().filter(|it| has_value(it)).count() as u64;
-        let now = of_seeds(count, self.now.len() as u64, self.seeds.now);
-        now.p_value(before) * self.variety(tested) <= SIGNIFICANCE
+        let before = of_seeds(earlier_count, self.count_known(|_| true), self.seeds.before);
+        of_seeds(count, self.now.len() as u64, self.seeds.now).p_value(before)
     }
 
     fn count_known(&self, is_counted: impl Fn(&FailureCause) -> bool) -> u64 {
@@ -177,6 +213,12 @@ mod tests {
         serde_json::from_str(text).unwrap()
     }
 
+    impl Samples<'_> {
+        fn is_novel(&self, cause: &FailureCause) -> bool {
+            self.find_novel()[self.now.iter().position(|it| *it == cause).unwrap()]
+        }
+    }
+
     fn samples<'a>(
         now: &'a [&'a FailureCause],
         known: &'a [(&'a FailureCause, u64)],
@@ -203,6 +245,16 @@ mod tests {
         assert!(!samples(&[&restart, &power], &[(&restart, 3)]).is_novel(&power));
         assert!(samples(&[&restart, &power, &power], &[(&restart, 3)]).is_novel(&power));
         assert!(!samples(&[&power, &power], &[(&restart, 30), (&power, 1)]).is_novel(&power));
+    }
+
+    #[test]
+    fn variants_of_a_second_bug_count_together() {
+        let log = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "write log"}"#);
+        let rename = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "rename ."}"#);
+        let restart = cause(r#"{"needs": ["restart"]}"#);
+        let known = [(&log, 4)];
+        assert!(!samples(&[&log, &log, &rename], &known).is_novel(&rename));
+        assert!(samples(&[&log, &restart, &rename], &known).is_novel(&rename));
     }
 
     #[test]

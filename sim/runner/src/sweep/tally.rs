@@ -269,6 +269,8 @@ pub struct SweepTally {
     pub(super) tracks_causes: bool,
     /// The node, if the scenario is one of its swarms.
     pub(super) swarm_of: Option<String>,
+    /// Whether the scenario has several servers.
+    pub(super) is_cluster: bool,
     /// What the first runs of all seeds have cost.
     pub(super) work: u64,
     /// The vacuous seeds whose only shortcoming is that no check compared anything.

@@ -34,14 +34,17 @@ impl Symptom<'_> {
     }
 
     /// Whether a known failure is surely the same bug. Most bugs of a cluster end in the same checks and
-    /// have vague causes, so a link between the checks is not enough to excuse one.
+    /// have vague causes, so a link between the checks is enough only if the failure `is_isolated`:
+    /// a known bug sometimes reaches a later check before the one that usually catches it.
     pub fn is_explained_by(
         self,
         cause: &FailureCause,
         known: Symptom<'_>,
         known_cause: &FailureCause,
+        is_isolated: bool,
     ) -> bool {
         let has_evidence = self.is_harm_of(known, known_cause)
+            || is_isolated && known.also_violated.contains(&self.kind.check)
             || is_same(&cause.lost, &known_cause.lost)
             || self.is_in_same_place(cause, known, known_cause);
         has_evidence && self.is_one_bug(cause, known, known_cause)
@@ -72,4 +75,29 @@ impl Symptom<'_> {
 
 fn is_same(one: &Option<String>, other: &Option<String>) -> bool {
     one.is_some() && one == other
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_check_explains_only_an_isolated_failure_whose_cause_fits() {
+        let kind = |check: &str| FailureKindKey {
+            scenario: "swarm".into(),
+            class: "safety".into(),
+            check: check.into(),
+            place: String::new(),
+        };
+        let cause = |text: &str| serde_json::from_str::<FailureCause>(text).unwrap();
+        let (rule, harm, none) = (kind("rule"), kind("harm"), BTreeSet::new());
+        let rule = Symptom { kind: &rule, also_violated: &["harm".to_string()].into() };
+        let harm = Symptom { kind: &harm, also_violated: &none };
+        let vague = cause(r#"{"may_need": ["restart", "delay"]}"#);
+        assert!(harm.is_explained_by(&vague, rule, &vague, true));
+        assert!(!harm.is_explained_by(&vague, rule, &vague, false));
+        assert!(!rule.is_explained_by(&vague, harm, &vague, true));
+        let power = cause(r#"{"needs": ["power_loss", "restart"]}"#);
+        assert!(!harm.is_explained_by(&power, rule, &vague, true));
+    }
 }

@@ -9,7 +9,7 @@ use super::{FailureExample, FailuresOfKind, SweepTally};
 use crate::hash::short_hash;
 use crate::replayer::work_of;
 use crate::result::SeedResult;
-use crate::root_cause::{Difference, FailureCause, FilesOfBuilds, difference};
+use crate::root_cause::{Difference, FailureCause, FilesOfBuilds, difference, window_of};
 use crate::sweep::known::{FailureKindKey, Frequency, Symptom};
 use crate::sweep::novelty::{Samples, SeedsPerFailure};
 
@@ -19,6 +19,8 @@ const CANDIDATES_MAX: usize = 2_000;
 const EXAMINED_KINDS_MAX: usize = 40;
 /// At this level, a known bug would have shown as the new kind before.
 const COMMON_KIND_SIGNIFICANCE: f64 = 0.01;
+/// Above this, main has easily missed the new kinds: it is one failure, if main ran 1 to 4 times as many seeds.
+const ISOLATED_P_VALUE_MIN: f64 = 0.19;
 
 /// A failed run that replays can examine.
 #[derive(Clone, Debug)]
@@ -126,6 +128,17 @@ impl SweepTally {
         self.known_failures.is_swarm_unswept(scenario)
     }
 
+    /// Whether the failures of all new kinds together are too few to suggest a second bug.
+    fn are_new_kinds_isolated(&self, scenario: &str) -> bool {
+        let new =
+            self.failures_by_kind.iter().filter(|it| !self.known_failure_kinds.contains(it.0));
+        let failed = new.map(|(_, it)| it.seeds.len() as u64).sum();
+        let now = Frequency { failed, seeds: self.fresh_count().max(failed) };
+        let before =
+            Frequency { failed: 0, seeds: self.known_failures.shared_sample_size(scenario) };
+        before.seeds > 0 && now.p_value(before) > ISOLATED_P_VALUE_MIN
+    }
+
     /// For each examined failure of a kind, whether the known failures lack its cause.
     fn find_new_causes(&self, key: &FailureKindKey, failures: &FailuresOfKind) -> Vec<bool> {
         let symptom = Symptom { kind: key, also_violated: &failures.also_violated };
@@ -152,16 +165,19 @@ impl SweepTally {
                 now: per_failure(current, now.len() as u64),
             }
         });
+        let is_isolated = !is_known_kind && self.are_new_kinds_isolated(&key.scenario);
         let is_swarm_unswept = self.is_swarm_unswept(&key.scenario);
-        let is_new = |failure: &ExaminedFailure| {
-            let renamed: Vec<_> =
-                known.iter().map(|it| files.follow_renames(&it.cause, &failure.cause)).collect();
-            let known: Vec<_> = renamed.iter().zip(known.iter().map(|it| it.count)).collect();
-            let samples = Samples { known: &known, now: &now, seeds, is_swarm_unswept };
-            (!is_known_kind || samples.is_novel(&failure.cause))
-                && !self.known_failures.explains_other_kind(symptom, &failure.cause)
+        let follow = |known: &FailureCause| {
+            now.iter().fold(known.clone(), |known, cause| files.follow_renames(&known, cause))
         };
-        let mut are_new: Vec<bool> = failures.examined.iter().map(is_new).collect();
+        let renamed: Vec<_> = known.iter().map(|it| follow(&it.cause)).collect();
+        let known: Vec<_> = renamed.iter().zip(known.iter().map(|it| it.count)).collect();
+        let are_novel = Samples { known: &known, now: &now, seeds, is_swarm_unswept }.find_novel();
+        let is_new = |(cause, is_novel): (&&FailureCause, bool)| {
+            (!is_known_kind || is_novel)
+                && !self.known_failures.explains_other_kind(symptom, cause, is_isolated)
+        };
+        let mut are_new: Vec<bool> = now.iter().zip(are_novel).map(is_new).collect();
         // The kind has no earlier sample, so a few variants that fit no other kind prove nothing.
         if !is_known_kind && 4 * are_new.iter().filter(|it| **it).count() <= are_new.len() {
             are_new.fill(false);
@@ -231,12 +247,14 @@ impl SweepTally {
         let mut examined: Vec<_> =
             failures.examined.iter().zip(self.find_new_causes(key, failures)).collect();
         // The best understood failure stands for its group. A vague one would match every other.
-        examined.sort_by_key(|(it, _)| (it.cause.may_need.len(), self.aim_length(&it.example)));
+        examined.sort_by_key(|(it, _)| {
+            (it.cause.may_need.len(), it.cause.needs.len(), self.aim_length(&it.example))
+        });
         let mut parts: Vec<FailuresOfCause<'_>> = Vec::new();
         for (failure, is_new) in examined {
             let fits = |it: &FailuresOfCause<'_>| {
-                let difference = it.cause.and_then(|cause| difference(cause, &failure.cause));
-                it.is_known != is_new && difference <= Some(Difference::Operation)
+                it.is_known != is_new
+                    && it.cause.is_none_or(|cause| self.are_variants(cause, &failure.cause))
             };
             let index = parts.iter().position(fits).unwrap_or(parts.len());
             if index == parts.len() {
@@ -253,6 +271,16 @@ impl SweepTally {
         }
         parts.iter_mut().for_each(|it| it.seeds.sort_unstable());
         parts
+    }
+
+    /// Whether the report shows two causes of one kind as one bug.
+    fn are_variants(&self, one: &FailureCause, other: &FailureCause) -> bool {
+        // Many different faults bring a cluster to the state in which a bug shows.
+        let names_only_faults = |it: &FailureCause| {
+            it.dropped.is_none() && it.crashed_in.is_none() && window_of(it).is_none()
+        };
+        self.is_cluster && names_only_faults(one) && names_only_faults(other)
+            || difference(one, other) <= Some(Difference::Operation)
     }
 
     /// The failure of this kind with the fewest aimed faults, which is the easiest to read and to shrink.
