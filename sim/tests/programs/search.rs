@@ -186,12 +186,12 @@ fn shards_merge_and_a_later_search_starts_with_new_sites() {
     }
     dir.run_wavetank("merge 1 --out half --search=sites.txt")
         .assert_exit_and_phrases(6, &["--search=sites.txt --seeds 0..40 --shard 2/2"]);
-    assert!(!dir.0.join("sites.txt").exists());
+    let half = fs::read_to_string(dir.0.join("sites.txt")).unwrap();
     dir.run_wavetank("merge 1 2 --out all --search=sites.txt")
         .assert_exit_and_phrases(0, &["40 of 40", "faulted"]);
 
     let tries = fs::read_to_string(dir.0.join("sites.txt")).unwrap();
-    assert!(tries.contains("\nrename log\tcrash="), "{tries}");
+    assert!(tries.contains("\nrename log\tcrash=") && tries != half, "{tries}");
     dir.run_wavetank("merge 1 2 --out all --search=sites.txt");
     assert_eq!(fs::read_to_string(dir.0.join("sites.txt")).unwrap(), tries);
 
@@ -326,7 +326,7 @@ fn replica_that_lacks_data_fails_the_read_back_from_each_host() {
     let mute = "[cluster.group.mute]\nhosts = ['n2']\nrun = 'sleep 1000'\nready = ''\n";
     dir.write_file("test.toml", &(scenario.replace("hosts = 1", "hosts = 2") + mute))
         .run_wavetank("run test.toml")
-        .assert_exit_and_phrases(0, &["n2 did not answer every read"]);
+        .assert_exit_and_phrases(0, &["n2/mute did not answer every read"]);
 }
 
 #[test]

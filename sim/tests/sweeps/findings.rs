@@ -90,11 +90,11 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
             &format!("{} --known @/{first}.jsonl --remember", restamp_bug_sweep_args(first)),
             false,
         );
-        fs::read_to_string(dir.join(format!("{first}.jsonl"))).unwrap_or_default()
+        kernel::sweep::kind::read_known_failures(&dir.join(format!("{first}.jsonl"))).unwrap()
     };
     seeds::seed_with_property("restamped_entries", (0..400).step_by(8), |first| {
         let found = kinds(first);
-        found.lines().count() == 1 && found == kinds(first + 4)
+        found.len() == 1 && found == kinds(first + 4)
     });
 }
 
@@ -124,11 +124,8 @@ fn only_failures_missing_from_the_known_file_are_new() {
     let (code, stdout, _) =
         run_with_state_dir(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && stdout.contains("seen before") && !stdout.contains("FAIL"), "{stdout}");
-    assert!(
-        fs::read_to_string(dir.join("j.xml"))
-            .unwrap()
-            .contains(r#"failures="0" errors="0" skipped="1""#)
-    );
+    let junit = fs::read_to_string(dir.join("j.xml")).unwrap();
+    assert!(junit.contains(r#"failures="0" errors="0" skipped="1""#), "{junit}");
     assert_eq!(
         run_with_state_dir(&dir, &later, false).0,
         1,
