@@ -298,11 +298,14 @@ def run_command(release: Release, words: list[str]) -> Result:
 
 def command_cases(release: Release) -> Iterator[tuple[str, Callable[[], Case]]]:
     """Yields each command line, and a function that makes its case."""
-    for page in [release.tree / "README.md", *sorted(release.tree.glob("sim/docs/*.md"))]:
+    guide = sorted(release.tree.glob("sim/docs/guide/*.md"))
+    for page in [*guide, release.tree / "README.md", *sorted(release.tree.glob("sim/docs/*.md"))]:
         for words in manual_commands(page.read_text()):
             line = shlex.join(["wavetank", *words])
-            expected, run = ("runs", run_command) if can_run(words) else ("parses", parse_command)
-            yield line, partial(Case, line, expected, partial(run, release, words))
+            # A command of the guide needs the files that the steps before it have made.
+            is_run = can_run(words) and page not in guide
+            expected, run = ("runs", run_command) if is_run else ("parses", parse_command)
+            yield line, partial(Case, f"{expected} {line}", expected, partial(run, release, words))
 
 
 def all_cases(releases: list[Release]) -> dict[str, Callable[[], Case]]:
