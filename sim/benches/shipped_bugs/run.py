@@ -18,7 +18,8 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from search import ROOT, RUNS_MAX, Bug, Search, has_symptom, open_subject, run_once, search
+from replay import replay
+from search import ROOT, RUNS_MAX, Bug, Search, open_subject, search
 
 HERE = Path(__file__).resolve().parent
 WAVETANK = os.environ.get("WAVETANK", str(ROOT / "target/release/wavetank"))
@@ -84,27 +85,6 @@ def measure(arm: str, name: str, bug: Bug, version: str, number: int) -> None:
     print(f"{name}, {version}, from seed {first_seed}: {progress}", file=sys.stderr, flush=True)
 
 
-def replay(name: str, bug: Bug, stored: str) -> bool:
-    """Whether a stored run still shows the symptom, on the faulty version only."""
-    with open_subject(WAVETANK, bug, "faulty") as subject:
-        if not has_symptom(bug, run_once(subject, stored)[0]):
-            # A run depends on the build, the CPU and the system's libraries.
-            print(f"moved    {name}: `{stored}` no longer shows the symptom; searching again", flush=True)
-            again = search(bug, subject, 0, 900, aims=True, is_control=False).with_symptom
-            if not again:
-                print(f"FAILED   {name}: not found within 15 CPU minutes")
-                return False
-            stored = again[0]
-    version = "replay_control" if "replay_control" in bug else "fixed"
-    with open_subject(WAVETANK, bug, version) as subject:
-        control = run_once(subject, stored)[0]
-    if has_symptom(bug, control) or control["verdict"] not in ["pass", "fail"]:
-        print(f"FAILED   {name}: on {bug[version]}, `{stored}` shows the symptom too, or tests nothing")
-        return False
-    print(f"ok       {name}: {stored}", flush=True)
-    return True
-
-
 def mean_seconds(searches: list[Search]) -> float:
     return statistics.fmean(it.cpu_seconds for it in searches)
 
@@ -149,7 +129,8 @@ def main() -> int:
     parser.add_argument("--control", action="store_true", help="search the fixed versions")
     parser.add_argument("--jobs", type=int, default=len(os.sched_getaffinity(0)), help="concurrent searches or replays")
     parser.add_argument("--table", action="store_true", help="only print the stored results")
-    parser.add_argument("--replay", action="store_true", help="only check one stored run of each bug")
+    parser.add_argument("--replay", action="store_true", help="only check the plan of each bug that was found")
+    parser.add_argument("--keep", action="store_true", help="with --replay, replace the plans that miss their bugs")
     arguments = parser.parse_args()
     if unknown := set(arguments.names) - set(bugs) - set(BUDGETS):
         parser.error(f"unknown bug `{unknown.pop()}`")
@@ -157,11 +138,9 @@ def main() -> int:
     chosen = {name: bug for name, bug in bugs.items() if wanted & {name, bug["set_of_bugs"]}}
     if arguments.replay:
         found = load_found("search")
-        searches = {name: scored_searches(found, name, bug) for name, bug in chosen.items()}
-        hits = {name: [run for it in searches[name] for run in it.with_symptom] for name in chosen}
-        stored = {name: bugs[name].get("replay_run", runs[0]) for name, runs in hits.items() if runs}
+        names = [name for name in chosen if any(it.with_symptom for it in scored_searches(found, name, bugs[name]))]
         with ThreadPoolExecutor(arguments.jobs) as pool:
-            replayed = list(pool.map(lambda name: replay(name, bugs[name], stored[name]), stored))
+            replayed = list(pool.map(lambda name: replay(WAVETANK, name, bugs[name], keeps=arguments.keep), names))
         return 0 if replayed and all(replayed) else 1
     if not arguments.table:
         version = "fixed" if arguments.control else "faulty"
