@@ -101,6 +101,7 @@ pub(crate) struct Samples<'a> {
     pub seeds: SeedsPerFailure,
     /// Whether this swarm has no sample, so that only others have shown what is known.
     pub is_swarm_unswept: bool,
+    pub is_cluster: bool,
 }
 
 /// A value that no known failure has.
@@ -189,16 +190,19 @@ impl Samples<'_> {
 
     /// How likely the known bug is to have unseen values of a trait. After Good and Turing, that follows
     /// the share of its failures that are unlike all others. In a cluster most are, because a change to
-    /// one fault shifts the whole run.
+    /// one fault shifts the whole run. On one server, only confirmed differences are a sign of that.
     fn variety(&self, tested: Trait) -> f64 {
         let mut counts = BTreeMap::new();
         for (cause, count) in self.known {
+            let faults = self.is_cluster.then_some((&cause.needs, &cause.may_need));
             let value = tested.of(cause);
-            *counts.entry((&cause.needs, &cause.may_need, value)).or_insert(0) += count;
+            if self.is_cluster || value.is_some() {
+                *counts.entry((faults, value)).or_insert(0) += count;
+            }
         }
         let unique_count = counts.values().filter(|count| **count == 1).count();
         let share = (2 * unique_count + 1) as f64 / (self.count_known(|_| true) + 1) as f64;
-        let values: BTreeSet<_> = counts.keys().filter_map(|(.., it)| it.as_ref()).collect();
+        let values: BTreeSet<_> = counts.keys().filter_map(|(_, it)| it.as_ref()).collect();
         // A bug that has shown several values may have more, as with a file for each key.
         let is_stable = tested.is_stable() && values.len() <= 1;
         share.max(VARIETY_MIN) * if is_stable { 1.0 } else { UNSTABLE_VARIETY_FACTOR }
@@ -223,7 +227,13 @@ mod tests {
         now: &'a [&'a FailureCause],
         known: &'a [(&'a FailureCause, u64)],
     ) -> Samples<'a> {
-        Samples { known, now, seeds: SeedsPerFailure::default(), is_swarm_unswept: false }
+        Samples {
+            known,
+            now,
+            seeds: SeedsPerFailure::default(),
+            is_swarm_unswept: false,
+            is_cluster: true,
+        }
     }
 
     #[test]
@@ -283,6 +293,21 @@ mod tests {
         let now = [restart, restart, delay, delay];
         assert!(!samples(&now, &known.each_ref().map(|it| (it, 1))).is_novel(restart));
         assert!(samples(&now, &[(delay, 6)]).is_novel(restart));
+    }
+
+    #[test]
+    fn on_one_server_unconfirmed_faults_are_no_variety() {
+        let of = |more: &str, file: &str| {
+            let needs = r#""needs": ["power_loss", "restart"]"#;
+            cause(&format!(r#"{{{needs}, "may_need": [{more}], "dropped": "write {file}"}}"#))
+        };
+        let [log, late, odd] = ["", r#""delay""#, r#""other""#].map(|more| of(more, "log"));
+        let snapshot = of("", "snapshot");
+        let mut now = [&log; 10];
+        now[0] = &snapshot;
+        let known = [(&log, 18), (&late, 1), (&odd, 1)];
+        assert!(!samples(&now, &known).is_novel(&snapshot));
+        assert!(Samples { is_cluster: false, ..samples(&now, &known) }.is_novel(&snapshot));
     }
 
     #[test]

@@ -172,7 +172,14 @@ impl SweepTally {
         };
         let renamed: Vec<_> = known.iter().map(|it| follow(&it.cause)).collect();
         let known: Vec<_> = renamed.iter().zip(known.iter().map(|it| it.count)).collect();
-        let are_novel = Samples { known: &known, now: &now, seeds, is_swarm_unswept }.find_novel();
+        let are_novel = Samples {
+            known: &known,
+            now: &now,
+            seeds,
+            is_swarm_unswept,
+            is_cluster: self.is_cluster,
+        }
+        .find_novel();
         let is_new = |(cause, is_novel): (&&FailureCause, bool)| {
             (!is_known_kind || is_novel)
                 && !self.known_failures.explains_other_kind(symptom, cause, is_isolated)
