@@ -205,7 +205,12 @@ impl Samples<'_> {
         let values: BTreeSet<_> = counts.keys().filter_map(|(_, it)| it.as_ref()).collect();
         // A bug that has shown several values may have more, as with a file for each key.
         let is_stable = tested.is_stable() && values.len() <= 1;
-        share.max(VARIETY_MIN) * if is_stable { 1.0 } else { UNSTABLE_VARIETY_FACTOR }
+        // These faults restart the program too, at moments that a replay with a crash may miss.
+        let is_stand_in =
+            matches!(tested, Trait::Needs(FaultFamily::PowerLoss | FaultFamily::DiskError))
+                && self.known.iter().any(|(it, _)| it.needs == [FaultFamily::Restart].into());
+        let doubt_count = i32::from(!is_stable) + i32::from(is_stand_in);
+        share.max(VARIETY_MIN) * UNSTABLE_VARIETY_FACTOR.powi(doubt_count)
     }
 }
 
@@ -251,10 +256,21 @@ mod tests {
     fn a_confirmed_difference_is_new_only_against_enough_known_failures() {
         let restart = cause(r#"{"needs": ["restart"]}"#);
         let power = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "write log"}"#);
-        assert!(samples(&[&restart, &power], &[(&restart, 6)]).is_novel(&power));
-        assert!(!samples(&[&restart, &power], &[(&restart, 3)]).is_novel(&power));
-        assert!(samples(&[&restart, &power, &power], &[(&restart, 3)]).is_novel(&power));
-        assert!(!samples(&[&power, &power], &[(&restart, 30), (&power, 1)]).is_novel(&power));
+        assert!(samples(&[&power, &restart], &[(&power, 6)]).is_novel(&restart));
+        assert!(!samples(&[&power, &restart], &[(&power, 3)]).is_novel(&restart));
+        assert!(samples(&[&power, &restart, &restart], &[(&power, 3)]).is_novel(&restart));
+        assert!(!samples(&[&restart, &restart], &[(&power, 30), (&restart, 1)]).is_novel(&restart));
+    }
+
+    #[test]
+    fn one_power_loss_may_only_have_stood_in_for_a_restart() {
+        let restart = cause(r#"{"needs": ["restart"]}"#);
+        let power = cause(r#"{"needs": ["power_loss", "restart"], "dropped": "write log"}"#);
+        let mut now = [&restart; 15];
+        now[0] = &power;
+        assert!(!samples(&now, &[(&restart, 30)]).is_novel(&power));
+        now[1] = &power;
+        assert!(samples(&now, &[(&restart, 30)]).is_novel(&power));
     }
 
     #[test]
@@ -271,10 +287,10 @@ mod tests {
     fn one_deviation_is_not_new_in_a_much_larger_sweep() {
         let restart = cause(r#"{"needs": ["restart"]}"#);
         let power = cause(r#"{"needs": ["power_loss", "restart"]}"#);
-        let mut now = [&restart; 100];
-        now[0] = &power;
-        assert!(!samples(&now, &[(&restart, 20)]).is_novel(&power));
-        assert!(samples(&now[..20], &[(&restart, 20)]).is_novel(&power));
+        let mut now = [&power; 100];
+        now[0] = &restart;
+        assert!(!samples(&now, &[(&power, 20)]).is_novel(&restart));
+        assert!(samples(&now[..20], &[(&power, 20)]).is_novel(&restart));
     }
 
     /// The known failures are those of `vote_for_stale_log`, and so are the others.
