@@ -70,6 +70,7 @@ COMMAND_PREFIX = re.compile(r"(?:\$ )?(?:(?:cargo )?(?:wavetank|tank) (?!=)|carg
 REAL_WORLD_WORDS = frozenset({"probe", "compare", "--gdb", "--break-on"})
 OUTPUT_FLAGS = frozenset({"--save", "--out", "--keep-plan"})
 SEED_DEPENDENT_WORD = re.compile(r"--seed|--plant|storm|crash|check-program|redis|sqlite|postgresql|.*@\d+")
+SUBSTITUTION = re.compile(r"\$\([^)]*\)|\$\{\w+\}")
 VERDICT_EXIT_CODES = range(9)
 ENTRY = re.compile(r"<!-- changed: (.*) => (.*) -->")
 
@@ -266,8 +267,8 @@ def manual_commands(page: str) -> Iterator[list[str]]:
     for block in page.split("```")[1::2]:
         for line in block.replace("\\\n", " ").splitlines():
             if prefix := COMMAND_PREFIX.match(line.strip()):
-                # The manuals use a command substitution only for a seed.
-                words = shlex.split(re.sub(r"\$\([^)]*\)", "0", line.strip()[prefix.end() :]), comments=True)
+                # The manuals use a command substitution or a variable only for a seed.
+                words = shlex.split(SUBSTITUTION.sub("0", line.strip()[prefix.end() :]), comments=True)
                 yield words[: next((i for i, word in enumerate(words) if word in {">", "|"}), len(words))]
 
 
