@@ -20,7 +20,7 @@ use runner::replay::save_shrunk_plan;
 use runner::search::AimedRun;
 use runner::seeds::parse_seed;
 use runner::session::Session;
-use runner::shrink::{FailureIdentity, ShrinkBudget, Shrinker};
+use runner::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use seed::evidence::RunNote;
 use seed::history::Trace;
 use seed::internal::format_seconds;
@@ -41,8 +41,10 @@ const NONDETERMINISM_ADVICE: &str = "Look for state that outlives a run: a `stat
 /// The shrinker gets the time of this many runs of the seed, within limits.
 const SHRINK_RUNS: u32 = 300;
 const SHRINK_TIME_MIN: Duration = Duration::from_secs(10);
-const SHRINK_TIME_MAX: Duration = Duration::from_secs(40);
-/// The time for shrinking and all other replays together.
+const SHRINK_TIME_MAX: Duration = Duration::from_secs(30);
+/// The search for the loss in the smallest plan leaves the rest of the budget to the report.
+const SMALLEST_LOSS_TIME: Duration = Duration::from_secs(15);
+/// The time for shrinking and all other replays together, except those that anchor the plan.
 const EXPLANATION_TIME: Duration = Duration::from_secs(60);
 
 /// The text to print if the test has passed, or else its panic message.
@@ -74,10 +76,24 @@ impl Test {
     /// Reports a seed that a sweep has found, and shrinks it.
     pub fn explain_seed(&self, seed: &str) -> Result<TestResult, Error> {
         let mut run = self.run_of_seed(seed)?;
-        let shrunk =
-            self.shrink(&mut run).unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
+        let shrunk = self.shrink(&mut run);
         let report = self.report(&run)?;
+        // This comes last, because it is never cut short and would leave no time for the cause.
+        let anchor = |(text, mut result): (String, ShrinkResult)| {
+            let jobs = runner::parallel::jobs_or_cpu_count(None);
+            result.anchor(&self.session, &run.options, jobs, &|| false);
+            self.save_plan(&result).map(|_| text)
+        };
+        let shrunk = shrunk.and_then(|it| it.map_or(Ok(String::new()), anchor));
+        let shrunk = shrunk.unwrap_or_else(|it| format!("  not shrunk: {}\n", it.message));
         Ok(report.map_err(|report| report + &shrunk))
+    }
+
+    fn save_plan(&self, result: &ShrinkResult) -> Result<PathBuf, Error> {
+        // The plan has the aimed faults, so it needs no overrides.
+        let directory = &self.directory;
+        let saved = save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), result)?;
+        Ok(directory.join(saved.path))
     }
 
     /// Prints that `seed` fails. The harness shows the report only when the test ends.
@@ -91,7 +107,7 @@ impl Test {
             let budget = ExplanationBudget::start(EXPLANATION_TIME, Duration::ZERO);
             // The harness does not capture this thread.
             eprint!(
-                "\n{} fails: {}\n  replay it with {command}\n  its report follows in up to {} s\n",
+                "\n{} fails: {}\n  replay it with {command}\n  its report follows in about {} s at most\n",
                 self.name,
                 failure.lines().next().unwrap_or_default(),
                 budget.total().as_secs()
@@ -269,39 +285,35 @@ impl Test {
     }
 
     /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
-    fn shrink(&self, run: &mut Run) -> Result<String, Error> {
+    fn shrink(&self, run: &mut Run) -> Result<Option<(String, ShrinkResult)>, Error> {
         let Run { scenario, options, .. } = &*run;
         let started_at = Instant::now();
         let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
         let can_shrink =
             !outcome.fired.is_empty() || self.session.registry.workload("clients").is_some();
         let Some(failure) = FailureIdentity::of(&outcome, scenario).filter(|_| can_shrink) else {
-            return Ok(String::new());
+            return Ok(None);
         };
         let time = (SHRINK_RUNS * started_at.elapsed()).clamp(SHRINK_TIME_MIN, SHRINK_TIME_MAX);
         let overall = self.budget_for(run, &outcome);
         let stop = &|| overall.is_spent();
         let budget = ShrinkBudget::new(time, runner::parallel::jobs_or_cpu_count(None));
         let shrinker = Shrinker::new(&self.session, scenario, options, &outcome, failure)?;
-        let mut result = shrinker.run(budget, stop, &mut |_| {});
-        result.anchor(&self.session, options, budget.jobs, &|| false);
-        // The plan has the aimed faults, so it needs no overrides.
-        let directory = &self.directory;
-        let saved =
-            save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), &result)?;
-        let smallest = self.run_of_plan(directory.join(saved.path))?;
+        let result = shrinker.run(budget, stop, &mut |_| {});
+        let smallest = self.run_of_plan(self.save_plan(&result)?)?;
         let mut text = String::from("\n");
         if result.stopped_early {
             text += "  shrinking ran out of time, so a smaller plan may exist\n";
         }
         text += &report::shrink::render_plan(&result, &smallest.command);
         let mut replay = self.execute(&smallest)?;
+        let share = ExplanationBudget::start(SMALLEST_LOSS_TIME, Duration::ZERO);
         add_power_loss_note_until(
             &self.session,
             &smallest.scenario,
             &smallest.options,
             &mut replay,
-            stop,
+            &|| share.is_spent() || stop(),
         )?;
         if let Some(note) = replay.evidence.notes.iter().find(|it| it.kind == NoteKind::PowerLoss) {
             let text = format!(
@@ -311,7 +323,7 @@ impl Test {
             run.loss_in_smallest_plan =
                 Some(RunNote::new(NoteKind::Hint, note.at_ns, &note.host, text));
         }
-        Ok(text)
+        Ok(Some((text, result)))
     }
 }
 
