@@ -165,7 +165,9 @@ impl SweepTally {
                 now: per_failure(current, now.len() as u64),
             }
         });
-        let is_isolated = !is_known_kind && self.are_new_kinds_isolated(&key.scenario);
+        // One server's bugs show in few ways, so there even a single new kind of failure counts.
+        let is_isolated =
+            self.is_cluster && !is_known_kind && self.are_new_kinds_isolated(&key.scenario);
         let is_swarm_unswept = self.is_swarm_unswept(&key.scenario);
         let follow = |known: &FailureCause| {
             now.iter().fold(known.clone(), |known, cause| files.follow_renames(&known, cause))
