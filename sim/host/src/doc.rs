@@ -311,6 +311,7 @@ fn scalar_to_string(value: &DeValue<'_>) -> Option<String> {
         DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_string()),
         DeValue::Float(n) => Some(n.as_str().to_string()),
         DeValue::Boolean(b) => Some(b.to_string()),
+        DeValue::Datetime(time) => Some(time.to_string()),
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 //! change in any version.
 
 pub mod causes;
+pub mod certificates;
 pub mod computation;
 mod failure_counts;
 pub mod invariants;

@@ -79,6 +79,12 @@ pub struct Exit {
 }
 
 pub async fn supervise(host: Host, launch: Launch, listener: Option<Listener>) -> io::Result<Exit> {
+    let listener = match launch.controller.clone() {
+        Some(controller) => Some(Arc::new(move |line: OutputLine<'_>| {
+            controller.takes_line(line.text) || listener.as_ref().is_some_and(|it| it(line))
+        }) as Listener),
+        None => listener,
+    };
     // The future must be `Send`, but ptrace ties it to the thread that first polls it anyway.
     let mut boot = SendWrapper::new(Box::pin(async move {
         let boot = Boot::start(host, &launch)?;

@@ -8,6 +8,7 @@
 //! | `launch` | turns a command line into a program, as the user's shell would |
 //! | `node` | the node that runs a scenario's command; its settings, files and log patterns |
 //! | `boot`, `companions`, `machine` | run one boot of a host with its sidecars, and hold the simulated kernel's state |
+//! | `controller` | connects a program to the test harness that has started it |
 //! | `variation` | samples what differs between real hosts |
 //! | `assertions`, `test_commands` | read the output of the Antithesis SDKs, and run the commands of test templates |
 //! | `tracer` | controls the real processes |
@@ -61,6 +62,7 @@ mod boot;
 mod companions;
 mod computation;
 mod context;
+mod controller;
 mod debug;
 mod fd;
 mod files_read;
@@ -104,10 +106,12 @@ pub use syscall::table::markdown as syscall_table;
 pub mod internal {
     pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 
+    pub use crate::controller::Controller;
     pub use crate::files_read::{FileAccess, file_accesses_after};
     pub use crate::launch::search_path::find_user_command;
     pub use crate::launch::{ClientSettings, ImageSettings, is_omitted};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
+    pub use crate::node::node_with_controller;
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
     pub use crate::tracer::affinity::declare_only_builtin_code;
     pub use crate::tracer::preflight::check_machine;

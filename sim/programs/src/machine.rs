@@ -12,6 +12,7 @@ use host::{Host, LinePattern, Mono, Rng};
 use crate::Program;
 use crate::abi::{Pid, Signal};
 use crate::computation::HostComputation;
+use crate::controller::ControlDevice;
 use crate::debug::Debugger;
 use crate::launch::Launch;
 use crate::net::Network;
@@ -46,6 +47,7 @@ pub struct Machine {
     pub vfs: Vfs,
     pub network: Rc<Network>,
     pub debugger: Debugger,
+    pub control: Option<ControlDevice>,
     /// Matches the messages of the assertions that are not reported.
     pub ignored_assertions: LinePattern,
     pub installation: Installation,
@@ -91,6 +93,7 @@ impl Machine {
             quota: Quota::new(&host),
             usage: UsageReporter::default(),
             debugger: Debugger::new(&host),
+            control: launch.controller.clone().map(ControlDevice::new),
             ignored_assertions: launch.ignored_assertions.clone(),
             futexes: Futexes::default(),
             turns: Cell::new(0),

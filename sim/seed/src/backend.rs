@@ -444,7 +444,8 @@ impl Backend for SimBackend {
             let is_before_load = world.run_status.phase_times().load_began.is_none();
             let isolator = env.isolator.as_ref().filter(|_| is_before_load)?;
             let name = env.hosts[self.host_index].name();
-            isolator.of_host(self.host_index, name, &format!("{:?}", env.profile), env.now())
+            let machine = format!("{:?} {}", env.profile, world.clocks.true_wall_ns(0));
+            isolator.of_host(self.host_index, name, &machine, env.now())
         })?
     }
 

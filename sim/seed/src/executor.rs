@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use madsim::runtime::Runtime;
 
+use crate::created_nodes;
 use crate::engine::{Engine, EngineReport};
 use crate::history::History;
 use crate::madsim_clock::FOREVER;
@@ -30,7 +31,7 @@ use crate::shared::RunHandle;
 use crate::unsupported::CREATE_NODE_UNSUPPORTED;
 use crate::world::World;
 use madsim_net::MadsimNet;
-use nodes::{create_madsim_node, finish_node_creation, has_foreign_nodes, kill_node_process};
+use nodes::{create_madsim_node, finish_node_creation, kill_node_process};
 
 /// Runs until the engine returns its report, then kills every madsim task. `seed` determines the
 /// schedule.
@@ -51,9 +52,9 @@ pub(crate) fn run_to_completion(
                 per_host::run_in_per_host_mode(runtime, first, net.clone(), shared, handover)
             }
         };
-    // The tasks of foreign nodes cannot be killed, and would run for as long as timers fire.
-    let may_fire_timers = !has_foreign_nodes(runtime, &nodes);
-    if !may_fire_timers {
+    // A timer may restart a node of the test, whose tasks would then run for as long as timers fire.
+    let may_fire_timers = !created_nodes::are_any();
+    if created_nodes::are_any() && !shared.world().madsim_usage.allows_created_nodes {
         report.scenario_error = Some(CREATE_NODE_UNSUPPORTED.to_string());
     }
     if let Some(stall) = report.suspected_deadlock.take()
@@ -70,6 +71,7 @@ pub(crate) fn run_to_completion(
     for node in nodes {
         kill_node_process(runtime.handle(), &net, node);
     }
+    created_nodes::kill_all(runtime.handle());
     // madsim drops a killed task the next time that it would poll it.
     let _ = catch_node_panic(|| runtime.block_on(async {}));
     // A pending timer whose waker holds the clock would keep all timers from being freed.

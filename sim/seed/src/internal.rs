@@ -9,6 +9,7 @@ pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
 pub use crate::cancellation::Cancellation;
 pub use crate::command_runs::CommandRuns;
 pub use crate::costs::{CostsFileError, MeasuredCosts, StoredCosts};
+pub use crate::created_nodes::pause_created_nodes;
 pub use crate::critical_path::{
     BusyThread, Lapse, LapseKind, OperationShares, Place, Queue, Share, Shares, TimeBreakdown, Wait,
 };
@@ -21,8 +22,8 @@ pub use crate::heartbeat::MadsimHeartbeat;
 pub use crate::history::idle::{IDLE_GAP_NS, LoadActivity};
 pub use crate::outcome::ServiceTimes;
 pub use crate::panics::{
-    exit_process, is_node_code_running, locate_caught_panics, propagate_caught_panic,
-    restore_panic_hook,
+    exit_process, is_madsim_task_running, is_node_code_running, is_woken_by_madsim,
+    locate_caught_panics, propagate_caught_panic, raise_panic, restore_panic_hook,
 };
 pub use crate::plan::anchors::{Anchor, Anchors, SiteAnchor};
 pub use crate::plan::losses::FinalLoss;
@@ -44,7 +45,9 @@ pub use crate::series::{
     SeriesUnit,
 };
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind, path_pattern, site_stem};
+pub use crate::std_clocks::{StdClock, StdClocks, has_own_date, true_realtime};
 pub use crate::trigger::TriggerSource;
+pub use crate::unsupported::USE_PROCESSES;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};
 pub use run_error::RunError;
 
@@ -279,4 +282,16 @@ impl ServiceEvent {
         matches!(self, Self::Unserved { may_be_idle: false, failure, .. }
             if !failure.is_some_and(ProbeFailure::may_be_own))
     }
+}
+
+/// Whether a fault has asked the host `name` of this thread's run to stop.
+pub fn is_host_stopping(name: &str) -> bool {
+    crate::shared::world_if_available().is_some_and(|world| {
+        world.env.hosts.index_of(name).is_some_and(|host| world.env.hosts[host].is_stopping())
+    })
+}
+
+/// Whether any host of this thread's run has had a socket of `madsim::net`.
+pub fn is_madsim_net_used() -> bool {
+    crate::shared::world_if_available().is_some_and(|world| world.madsim_usage.is_net_used)
 }

@@ -58,6 +58,7 @@ mod command_runs;
 mod compat;
 mod condition;
 mod costs;
+mod created_nodes;
 mod critical_path;
 mod death;
 pub mod digest;
@@ -93,6 +94,7 @@ mod series;
 pub mod shared;
 mod site;
 mod spelling;
+mod std_clocks;
 mod task;
 #[cfg(test)]
 mod tests;

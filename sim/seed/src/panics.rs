@@ -39,6 +39,8 @@ thread_local! {
     /// Whether later panics are taken to be effects of the one in `LAST_PANIC`.
     static KEEPS_FIRST_PANIC: Cell<bool> = const { Cell::new(false) };
     static PANIC_LOCATIONS: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
+    /// Whether madsim is firing its timers for the executor's direct mode.
+    static IS_IN_MADSIM_TIMERS: Cell<bool> = const { Cell::new(false) };
     static IS_INSTALLING_HOOK: Cell<bool> = const { Cell::new(false) };
     static EXECUTION_CONTEXT: Cell<ExecutionContext> = const { Cell::new(ExecutionContext::Simulator) };
 }
@@ -47,6 +49,21 @@ thread_local! {
 /// It neither allocates nor panics, so a libc interposer may call it on any thread.
 pub fn is_node_code_running() -> bool {
     EXECUTION_CONTEXT.get() != ExecutionContext::Simulator
+}
+
+/// Whether this thread is running a madsim task of node code, or madsim's executor for such tasks.
+pub fn is_madsim_task_running() -> bool {
+    EXECUTION_CONTEXT.get() == ExecutionContext::MadsimTask
+}
+
+/// Whether a waker that is called now is called by a timer or a task of madsim.
+pub fn is_woken_by_madsim() -> bool {
+    IS_IN_MADSIM_TIMERS.get() || is_madsim_task_running()
+}
+
+#[inline(always)]
+pub(crate) fn set_in_madsim_timers(is_inside: bool) {
+    IS_IN_MADSIM_TIMERS.set(is_inside);
 }
 
 /// Exits on the simulator's own behalf. It may be inside a call of node code, which may not exit.
@@ -161,9 +178,9 @@ fn failure_of(info: &PanicHookInfo<'_>) -> NodeFailure {
     let unsupported = location.and_then(|at| unsupported::unsupported_api_message(at, text));
     let described = || location.map_or(text.to_string(), |at| format!("{text} ({at})"));
     NodeFailure {
-        text: unsupported.map_or_else(described, String::from),
-        kind: ViolationKind::of_panic(location.map_or("", |at| at.file())),
         is_unsupported_api: unsupported.is_some(),
+        text: unsupported.unwrap_or_else(described),
+        kind: ViolationKind::of_panic(location.map_or("", |at| at.file())),
         ..NodeFailure::default()
     }
 }
@@ -188,6 +205,15 @@ pub fn propagate_caught_panic<T>(work: impl FnOnce() -> T) -> T {
     }
     KEEPS_FIRST_PANIC.set(false);
     result
+}
+
+/// Fails the host task that is running as if it had panicked with `text` in the source file `file`. It is
+/// for a panic that has happened in a program.
+pub fn raise_panic(text: String, file: &str) -> ! {
+    let failure =
+        NodeFailure { text, kind: ViolationKind::of_panic(file), ..NodeFailure::default() };
+    LAST_PANIC.set(Some(CaughtPanic { failure, madsim_node: None }));
+    resume_unwind(Box::new(()))
 }
 
 /// Runs a part of a host task, and returns the source locations of the panics that it has caught.

@@ -5,6 +5,7 @@
 
 pub(crate) mod bounds;
 mod checks;
+pub(crate) mod date;
 pub(crate) mod details;
 mod fault_limits;
 mod faults;

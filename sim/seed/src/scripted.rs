@@ -37,6 +37,7 @@ impl ScriptedFault {
         let index_of = |name: &String| world.env.hosts.index_of(name).expect("the host exists");
         let hosts = hosts.iter().map(index_of).collect();
         let entry = world.env.faults.add_scripted();
+        world.madsim_usage.scripted_faults.insert(entry);
         drop(world);
         let mut scripted =
             ScriptedFault { run_handle, entry, fault, hosts, step: 0, follow_ups: Vec::new() };

@@ -17,6 +17,7 @@ use std::thread::LocalKey;
 use host::Event;
 use madsim::plugin::Simulator;
 use madsim::rand::GlobalRng;
+use madsim::task::NodeId;
 use madsim::time::TimeHandle;
 
 use crate::history::History;
@@ -177,6 +178,10 @@ pub struct MadsimPlugin {
 impl Simulator for MadsimPlugin {
     fn new(_: &GlobalRng, _: &TimeHandle, _: &madsim::Config) -> MadsimPlugin {
         MadsimPlugin { shared: Arc::new(RunHandle::unstarted()) }
+    }
+
+    fn create_node(&self, node: NodeId) {
+        crate::created_nodes::on_create_node(node);
     }
 }
 

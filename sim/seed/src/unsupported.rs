@@ -4,13 +4,18 @@
 
 use std::panic::Location;
 
+/// The way out of everything that a `Sim` cannot do in one process.
+pub const USE_PROCESSES: &str = "\
+    give each host a process: enable the feature `sim` of wavetank-tokio, and build without \
+    `--cfg madsim`";
+
 const SOCKET_UNSUPPORTED: &str = "\
     this part of `madsim::net` (Unix sockets, raw fds) is not supported in Wavetank, because madsim \
     does not implement it; use TCP or UDP";
 const THREAD_UNSUPPORTED: &str = "\
-    starting a thread (`std::thread`, the `tokio::fs` of tokio and madsim-tokio) is not supported \
-    in Wavetank, because threads are not deterministic; use `tokio::fs` and `spawn_blocking` of the \
-    crate `wavetank-tokio`, or `host.disk()` and `host.thread(..)`";
+    starting a thread is not supported in a Rust node, because threads are not deterministic. It may be \
+    for `std::thread`, or for the `tokio::fs` of tokio and madsim-tokio. A `Host` node has \
+    `host.thread(..)` and `host.disk()`";
 const RUNTIME_UNSUPPORTED: &str = "\
     this part of `tokio::runtime` is not supported in Wavetank, because a node already runs inside \
     a runtime; use `tokio::spawn`";
@@ -31,25 +36,26 @@ pub(crate) const TOKIO_SPAWN_UNSUPPORTED: &str = "\
     `wavetank-tokio` or `madsim-tokio` instead of `tokio`, or use `Thread::spawn`";
 /// The message for a madsim node that is not a host.
 pub(crate) const CREATE_NODE_UNSUPPORTED: &str = "\
-    madsim's `Handle::create_node` is not supported in Wavetank, because no fault would reach that \
-    node; run its code as a node or a client of the cluster";
+    madsim's `Handle::create_node` is not supported here, because no fault would reach that node. It \
+    works in a `Sim` that has only a script, and in a test of `wavetank_tokio::madsim`";
 
 /// Returns the message for a panic that was caused by an unsupported API, or `None` for other
 /// panics.
-pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Option<&'static str> {
+pub(crate) fn unsupported_api_message(location: &Location<'_>, text: &str) -> Option<String> {
     let file = location.file();
     let is_in_madsim_net = file.contains("madsim") && file.contains("/src/sim/net/");
+    let with_way_out = |message| Some(format!("{message}. In a `Sim`, {USE_PROCESSES}"));
     if is_in_madsim_net && text.starts_with("not yet implemented") {
-        Some(SOCKET_UNSUPPORTED)
+        Some(SOCKET_UNSUPPORTED.into())
     } else if file.contains("madsim-tokio") && text.starts_with("not implemented") {
-        Some(RUNTIME_UNSUPPORTED)
+        Some(RUNTIME_UNSUPPORTED.into())
     } else if file.contains("/std/src/sys/") && file.contains("thread") {
-        Some(THREAD_UNSUPPORTED)
+        with_way_out(THREAD_UNSUPPORTED)
     } else if text.contains("SetGlobalDefaultError") || text.contains("SetLoggerError") {
-        Some(LOGGER_UNSUPPORTED)
+        with_way_out(LOGGER_UNSUPPORTED)
     } else if text.starts_with("cannot call `block_in_place` from a `current_thread`") {
-        Some(BLOCK_IN_PLACE_UNSUPPORTED)
+        with_way_out(BLOCK_IN_PLACE_UNSUPPORTED)
     } else {
-        (text == THREAD_RUN_UNSUPPORTED).then_some(THREAD_RUN_UNSUPPORTED)
+        (text == THREAD_RUN_UNSUPPORTED).then(|| text.into())
     }
 }

@@ -398,6 +398,12 @@ impl Client {
         world.env.scheduler.wake_engine();
     }
 
+    /// Lets the test call madsim's `Handle::create_node` from its next poll on.
+    #[doc(hidden)]
+    pub fn allow_created_nodes(&self) {
+        self.run_handle.world().madsim_usage.allows_created_nodes = true;
+    }
+
     /// Kills the client's madsim tasks after this poll.
     #[doc(hidden)]
     pub fn end_madsim_tasks(&self) {

@@ -7,7 +7,8 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use host::Host;
+use host::internal::certificates::{certificate_hint, rejects_certificate};
+use host::{Host, NoteKind};
 
 use crate::abi::Pid;
 use crate::debug::{Log, LogSource};
@@ -102,6 +103,9 @@ impl Output {
         };
         let (pid, tid) = pending.writer;
         self.log.write(self.source, pid, tid, line.text);
+        if rejects_certificate(line.text) {
+            self.host.note(NoteKind::Hint, &certificate_hint(self.host.clock().wall()));
+        }
         let is_consumed = self.listener.as_ref().is_some_and(|listener| listener(line));
         if !is_consumed && !line.text.is_empty() {
             self.host.emit(ProgramEvent::Printed { text: line.text.to_string() });

@@ -57,6 +57,9 @@ impl OpenFile {
             FileKind::Device(Device::Null) => Ok(Vec::new()),
             FileKind::Device(Device::Zero | Device::Full) => Ok(vec![0; limit]),
             FileKind::Device(Device::Random) => Ok(ctx.process().random_bytes(limit)),
+            FileKind::Device(Device::Control) => {
+                Ok(ctx.machine.control.as_ref().ok_or(Errno::ENXIO)?.read(limit))
+            }
             FileKind::Pipe(_) | FileKind::Socket(_) if limit == 0 => Ok(Vec::new()),
             FileKind::Pipe(pipe) => ctx.retry(&queues, blocking, || pipe.read(limit)).await,
             FileKind::Socket(socket) => {
@@ -136,6 +139,9 @@ impl OpenFile {
                 output.write(&ctx.thread, data)
             }
             FileKind::Device(Device::Full) => return Err(Errno::ENOSPC),
+            FileKind::Device(Device::Control) => {
+                ctx.machine.control.as_ref().ok_or(Errno::ENXIO)?.write(data)
+            }
             FileKind::Device(_) => {}
             FileKind::ReadOnly(_)
             | FileKind::Directory(_)

@@ -36,6 +36,7 @@ pub use volumes::{Volume, VolumeSource};
 
 use crate::boot::Shutdown;
 use crate::companions::Companions;
+use crate::controller::Controller;
 use crate::net::contacts::ServerContacts;
 use crate::{Journal, Program};
 use copy::Fidelity;
@@ -150,6 +151,7 @@ pub struct Launch {
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
     pub(crate) contacts: Option<ServerContacts>,
+    pub(crate) controller: Option<Arc<dyn Controller>>,
     /// Set when the program reads an id of its host that depends on the seed.
     pub(crate) has_read_identity: Arc<AtomicBool>,
 }
@@ -198,6 +200,7 @@ impl Launch {
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
             contacts: None,
+            controller: None,
             has_read_identity: Arc::default(),
         }
     }
@@ -206,6 +209,13 @@ impl Launch {
     #[doc(hidden)]
     pub fn record_contacts(&mut self, contacts: &ServerContacts) {
         self.contacts = Some(contacts.clone());
+    }
+
+    /// Lets `controller` answer the program.
+    #[doc(hidden)]
+    pub fn set_controller(&mut self, controller: Arc<dyn Controller>) {
+        controller.variables().iter().for_each(|variable| self.set_variable(variable));
+        self.controller = Some(controller);
     }
 
     /// Gives the program a copy of the initial files, which lasts until it ends, and frees all ports.

@@ -62,6 +62,7 @@ struct Contacts {
     connections: BTreeMap<u64, Connection>,
     next_connection_id: u64,
     has_queried_dns: bool,
+    has_reached_host: bool,
     may_have_saved_reply: bool,
     longest_wait: Option<ServerWait>,
     /// The times of the first and the last request since `take_request_times`.
@@ -98,6 +99,11 @@ impl ServerContacts {
     pub fn is_empty(&self) -> bool {
         let contacts = self.0.lock();
         contacts.last_responses.is_empty() && !contacts.has_queried_dns
+    }
+
+    /// Whether the command has had a connection to another host, or has sent it a datagram.
+    pub fn has_reached_host(&self) -> bool {
+        self.0.lock().has_reached_host
     }
 
     /// Describes what most failed requests got, if a server did not serve the last request to it.
@@ -195,6 +201,7 @@ impl ServerContacts {
         let mut contacts = self.0.lock();
         contacts.on_request(host.virtual_time_ns());
         contacts.last_responses.insert(server, Response::NoReply);
+        contacts.has_reached_host = true;
     }
 
     pub(super) fn on_datagram_received(&self, server: SocketAddr) {
@@ -225,6 +232,7 @@ impl Contact {
     pub fn on_established(&self) {
         let mut contacts = self.contacts.0.lock();
         self.end_wait(&mut contacts);
+        contacts.has_reached_host = true;
         if let Some(connection) = contacts.connections.get_mut(&self.id) {
             connection.is_established = true;
         }

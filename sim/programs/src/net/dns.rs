@@ -82,7 +82,8 @@ impl Network {
             let record = |host: &String| RData::PTR(PTR(Name::new_unchecked(host).into_owned()));
             return (TYPE::PTR, names.resolve(&host).iter().map(record).collect());
         }
-        let mut hosts = names.resolve(name);
+        let renamed = self.test_names().find(|(it, _)| it.eq_ignore_ascii_case(name));
+        let mut hosts = names.resolve(renamed.as_ref().map_or(name, |(_, host)| host));
         if hosts.len() > 1 {
             let first = self.dns_order_rng.borrow_mut().below(hosts.len() as u64);
             hosts.rotate_left(first as usize);

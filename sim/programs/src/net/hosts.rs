@@ -74,6 +74,8 @@ pub fn hosts_file(machine: &Machine) -> String {
     if !host.raw_backend().name_service().is_some_and(|names| names.has_name_faults()) {
         let others = machine.program.members.all.iter().filter(|it| it.name != host.name());
         text.extend(others.map(|it| format!("{} {}\n", ip_of_host(host, &it.name), it.name)));
+        let renamed = machine.network.test_names();
+        text.extend(renamed.map(|(name, it)| format!("{} {name}\n", ip_of_host(host, &it))));
     }
     text
 }

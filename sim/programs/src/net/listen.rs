@@ -100,6 +100,7 @@ impl Socket {
                 address: shown,
                 only_here: local.ip().is_loopback(),
             });
+            network.controller.iter().for_each(|controller| controller.on_listen());
         }
         self.state.replace(State::Listening(Rc::default()));
         Ok(())

@@ -28,6 +28,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use host::{Host, IoClass, Rng};
 
@@ -37,6 +38,7 @@ pub use listen::BACKLOG_MAX;
 pub use ports::PortHistory;
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
+use crate::controller::Controller;
 use crate::launch::Launch;
 use crate::sched::{TaskGuard, Tasks};
 use contacts::ServerContacts;
@@ -59,6 +61,8 @@ pub struct Network {
     is_framed: bool,
     /// Set for a client's command.
     pub contacts: Option<ServerContacts>,
+    /// Set for a process of a test.
+    controller: Option<Arc<dyn Controller>>,
     next_socket_id: Cell<u64>,
     /// Stands for the hash by which Linux spreads connections over the listeners of a port.
     reuse_port_rng: RefCell<Rng>,
@@ -85,7 +89,14 @@ impl Network {
             tasks,
             is_framed: launch.program.framed,
             contacts: launch.contacts.clone(),
+            controller: launch.controller.clone(),
         })
+    }
+
+    /// The names that a test has given to its servers, each with the server's own.
+    fn test_names(&self) -> impl Iterator<Item = (&String, String)> {
+        let names = self.controller.iter().flat_map(|controller| controller.host_names());
+        names.zip((1..).map(|number| format!("n{number}"))).filter(|(name, host)| *name != host)
     }
 
     /// Whether `ip` is an address of this host.

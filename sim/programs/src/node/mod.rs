@@ -23,7 +23,7 @@ pub use settings::{
 
 use crate::abi::{Signal, WaitStatus};
 use crate::boot::{Exit, supervise};
-
+use crate::controller::Controller;
 use crate::{Launch, OutputLine, ProgramEvent, vfs};
 use output::OutputWatcher;
 
@@ -45,6 +45,25 @@ pub async fn node_in_project(
     settings: NodeSettings,
     members: Members,
 ) -> io::Result<()> {
+    boot(host, settings, members, None).await
+}
+
+/// Like [`node_in_project`], for a server that talks to `controller`.
+pub async fn node_with_controller(
+    host: Host,
+    settings: NodeSettings,
+    members: Members,
+    controller: Arc<dyn Controller>,
+) -> io::Result<()> {
+    boot(host, settings, members, Some(controller)).await
+}
+
+async fn boot(
+    host: Host,
+    settings: NodeSettings,
+    members: Members,
+    controller: Option<Arc<dyn Controller>>,
+) -> io::Result<()> {
     let NodeSettings { project, service, roles, .. } = &settings;
     let node = Node { host: &host, members: &members, settings: &settings };
     let new_disk = host.service::<Box<dyn Device>>().filter(|disk| disk.mount().is_none());
@@ -57,7 +76,8 @@ pub async fn node_in_project(
     if !service.pre_start.0.is_empty() && node.run_pre_start().await?.was_asked_to_stop {
         return Ok(());
     }
-    let launch = node.report_error(node.server_launch())?;
+    let mut launch = node.report_error(node.server_launch())?;
+    controller.into_iter().for_each(|controller| launch.set_controller(controller));
     let watcher = OutputWatcher::start(&host, roles, &service.ready);
     let started_at = host.now();
     let exit = node.run(None, launch, watcher).await;

@@ -98,6 +98,7 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
         "/dev/zero" => Some(Entry::Device(Device::Zero)),
         "/dev/full" => Some(Entry::Device(Device::Full)),
         "/dev/random" | "/dev/urandom" => Some(Entry::Device(Device::Random)),
+        "/wavetank/control" => ctx.machine.control.as_ref().map(|_| Entry::Device(Device::Control)),
         "/dev/fd" => link("/proc/self/fd".into()),
         "/dev/stdin" => link("/proc/self/fd/0".into()),
         "/dev/stdout" => link("/proc/self/fd/1".into()),

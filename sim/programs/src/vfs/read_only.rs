@@ -14,6 +14,8 @@ pub enum Device {
     /// It reads as zeroes, and writes fail with `ENOSPC`.
     Full,
     Random,
+    /// See [`crate::controller`].
+    Control,
 }
 
 impl Device {
@@ -23,6 +25,7 @@ impl Device {
             Device::Zero => "/dev/zero",
             Device::Full => "/dev/full",
             Device::Random => "/dev/urandom",
+            Device::Control => "/wavetank/control",
         }
     }
 }

@@ -16,6 +16,7 @@ use super::madsim_net::MadsimNet;
 use crate::Time;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
+use crate::panics::set_in_madsim_timers;
 use crate::ready::{RunQueue, waker_call_count, with_run_queue};
 use crate::shared::RunHandle;
 use crate::task::poll_task;
@@ -90,7 +91,8 @@ async fn direct_mode_loop(
             let mut world = shared.world();
             world.env.scheduler.advance_to(now);
             needs_engine = world.needs_engine() || engine.must_end(&world);
-            if metrics.num_tasks() > 1 || net.has_sockets() || now > first_fs_use_at {
+            let needs_nodes = now > first_fs_use_at || world.madsim_usage.allows_created_nodes;
+            if metrics.num_tasks() > 1 || net.has_sockets() || needs_nodes {
                 break Some(turn.task);
             }
             continue;
@@ -125,7 +127,9 @@ impl MadsimTimers {
     #[inline(always)]
     fn advance_to(&mut self, now: Time) {
         let waker_calls = waker_call_count();
+        set_in_madsim_timers(true);
         self.clock.advance(now - self.now);
+        set_in_madsim_timers(false);
         self.now = now;
         self.are_used |= waker_call_count() != waker_calls;
     }
@@ -154,6 +158,7 @@ impl MadsimTimers {
     async fn wait_until(&mut self, deadline: Time) {
         let waker_calls = waker_call_count();
         let mut is_armed = false;
+        set_in_madsim_timers(true);
         poll_fn(|cx| {
             if std::mem::replace(&mut is_armed, true) {
                 with_run_queue(RunQueue::clear_executor_waker);
@@ -164,6 +169,7 @@ impl MadsimTimers {
             Poll::Pending
         })
         .await;
+        set_in_madsim_timers(false);
         self.now = self.clock.now();
         self.are_used |= waker_call_count() != waker_calls;
     }

@@ -53,8 +53,3 @@ pub(super) fn finish_node_creation<T>(
     (0..hash_keys).for_each(|_| _ = RandomState::new());
     runtime.block_on(async { configure() })
 }
-
-/// Whether node code has created madsim nodes besides the executor's `own`.
-pub(super) fn has_foreign_nodes(runtime: &Runtime, own: &[NodeId]) -> bool {
-    runtime.handle().metrics().num_nodes() > own.len()
-}

@@ -20,10 +20,9 @@ use madsim::task::NodeId;
 
 use super::direct::PerHostModeHandover;
 use super::madsim_net::{MadsimNet, PartitionMirror};
-use super::nodes::{
-    create_madsim_node, finish_node_creation, has_foreign_nodes, kill_node_process, wipe_node_files,
-};
+use super::nodes::{create_madsim_node, finish_node_creation, kill_node_process, wipe_node_files};
 use crate::Time;
+use crate::created_nodes;
 use crate::engine::{Engine, EngineReport};
 use crate::madsim_clock::MadsimClock;
 use crate::panics::{CaughtPanic, catch_madsim_task_panic, run_as_simulator_code};
@@ -51,8 +50,8 @@ pub(super) fn run_in_per_host_mode(
     ids.insert(owner, first.id());
     shared.world().madsim_usage.host_nodes = ids[..hosts].to_vec();
     finish_node_creation(runtime, shared, || {
-        // A foreign node may have taken a host's address. Such a run ends with an error anyway.
-        if !has_foreign_nodes(runtime, &ids) {
+        // The nodes of a test may take any address.
+        if !created_nodes::are_any() && !shared.world().madsim_usage.allows_created_nodes {
             net.assign_addresses(&shared.world());
         }
     });
@@ -91,10 +90,12 @@ fn handle_panic(
                 .schedule(now, EngineEvent::Panicked { host, boot, panic: Box::new(failure) });
         }
         _ => {
-            world
-                .env
-                .termination
-                .set_panic(failure.with_prefix("a madsim task that belongs to no host: "));
+            let prefix = if world.madsim_usage.allows_created_nodes {
+                "a node of the test: "
+            } else {
+                "a madsim task that belongs to no host: "
+            };
+            world.env.termination.set_panic(failure.with_prefix(prefix));
             world.env.scheduler.wake_engine();
         }
     }
@@ -349,6 +350,7 @@ impl PerHostDispatcher {
         for node in &self.nodes {
             self.runtime_handle.pause(node.id);
         }
+        created_nodes::pause_created_nodes();
         self.report = Some(report);
         self.main_waker.wake_by_ref();
     }

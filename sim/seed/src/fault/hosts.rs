@@ -64,6 +64,7 @@ impl FaultControl<'_> {
     /// Makes the host's clocks run fast by `ppm` parts per million, in addition to their normal
     /// drift. Overlapping faults add up.
     pub fn drift_clock(&mut self, host: usize, ppm: i64) {
+        self.may_miss_clock(host);
         self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].begin_drift(&mut self.world.env, self.plan_entry_index, ppm);
     }
@@ -76,6 +77,7 @@ impl FaultControl<'_> {
 
     /// Steps the host's wall clock by `ns` nanoseconds.
     pub fn step_clock(&mut self, host: usize, ns: i64) {
+        self.may_miss_clock(host);
         self.world.clocks[host].step_wall(&mut self.world.env, self.plan_entry_index, ns);
     }
 
@@ -87,11 +89,13 @@ impl FaultControl<'_> {
     /// Toggles a step of the host's wall clock: steps it by `ns` nanoseconds, or back if this fault
     /// has already stepped it.
     pub fn strobe_clock(&mut self, host: usize, ns: i64) {
+        self.may_miss_clock(host);
         self.world.clocks[host].toggle_wall_step(&mut self.world.env, self.plan_entry_index, ns);
     }
 
     /// Stops the host's monotonic and wall clocks until every fault that stopped them has ended.
     pub fn stop_clock(&mut self, host: usize) {
+        self.may_miss_clock(host);
         self.hosts_with_new_clock_rate.push(host);
         self.world.clocks[host].begin_clock_stop(&mut self.world.env, self.plan_entry_index);
     }
@@ -105,6 +109,7 @@ impl FaultControl<'_> {
     /// Stops the host's timers while its clocks keep running, as in a system suspend. The timers
     /// resume when every fault that stopped them has ended.
     pub fn stop_timers(&mut self, host: usize) {
+        self.may_miss_clock(host);
         self.world.clocks[host].suspend_host(&mut self.world.env, self.plan_entry_index);
     }
 
@@ -116,6 +121,7 @@ impl FaultControl<'_> {
     /// Rounds the host's clock readings down to multiples of `step_ns`. If several faults overlap,
     /// the largest step applies.
     pub fn coarsen_clock(&mut self, host: usize, step_ns: Time) {
+        self.may_miss_clock(host);
         self.world.clocks[host].coarsen(&mut self.world.env, self.plan_entry_index, step_ns);
     }
 
@@ -126,6 +132,7 @@ impl FaultControl<'_> {
 
     /// Makes each new timer of the host fire late, by an independent random delay of up to `by_ns`.
     pub fn delay_timers(&mut self, host: usize, by_ns: Time) {
+        self.may_miss_clock(host);
         self.world.clocks[host].begin_timer_delay(self.plan_entry_index, by_ns);
     }
 

@@ -10,9 +10,6 @@ use crate::scenario::Scenario;
 use crate::world::{Computation, HostNames, Supervisor};
 use crate::world::{Env, Faults, LeaderGuess, OptionalObserver, SiteLog, World};
 
-/// The initial wall-clock time: 2026-01-01T00:00:00Z.
-const WALL_BASE_NS: u64 = 1_767_225_600_000_000_000;
-
 pub(super) fn build_world(
     scenario: &Scenario,
     options: &Options,
@@ -56,10 +53,11 @@ pub(super) fn build_world(
         start_tracing(&names, nodes);
         env.scheduler.is_traced = true;
     }
+    let wall_base_ns = details.keys.top_level.date.unix_ns();
     World {
         computation: setup.cost_traces.clone().map(Computation::charged).unwrap_or_default(),
         names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),
         supervisor: Supervisor::new(&env, &setup.service_specs),
-        ..World::new(env, WALL_BASE_NS + if options.other_wall { 86_400_000_000_007 } else { 0 })
+        ..World::new(env, wall_base_ns + if options.other_wall { 86_400_000_000_007 } else { 0 })
     }
 }

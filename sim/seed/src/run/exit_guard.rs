@@ -9,6 +9,7 @@ use std::io::Write;
 
 use crate::panics::is_node_code_running;
 use crate::shared::world_if_available;
+use crate::unsupported::USE_PROCESSES;
 
 struct ExitGuard {
     seed: u64,
@@ -34,7 +35,7 @@ impl Drop for ExitGuard {
         _ = writeln!(
             std::io::stderr(),
             "error: seed {}: {host} called `std::process::exit`, which ends the whole simulation; \
-             return an error instead",
+             return an error instead. In a `Sim`, you can also {USE_PROCESSES}",
             self.seed
         );
         std::process::abort();

@@ -15,6 +15,10 @@ use crate::plan::{FiredFault, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{FaultFiring, MadsimApi, World};
 
+pub(super) const MISSED_CLOCK_FAULT: &str = "\
+    clock fault has missed a host that uses madsim's tasks or timers, whose clock no fault changes; use \
+    tokio's own";
+
 /// Returns the counters for each kind of fault.
 pub(super) fn tally_faults(
     plan: &[FaultPlanEntry],
@@ -43,7 +47,8 @@ pub(super) fn tally_faults(
 fn inapplicable_to(index: usize, world: &World) -> Option<MadsimApi> {
     let mut missed = world.madsim_usage.missed_faults(world.now());
     let (_, api) = missed.find(|(plan_entry, _)| *plan_entry == index)?;
-    (world.env.faults.effect_count(index) == 0).then_some(api)
+    // A suspend also pauses the host, but its point is the clock.
+    (api == MadsimApi::Time || world.env.faults.effect_count(index) == 0).then_some(api)
 }
 
 /// Returns notes on what was not tested because madsim carried the traffic or kept the files. They
@@ -60,6 +65,10 @@ pub(super) fn madsim_notes(world: &World) -> Vec<RunNote> {
         let text = "network faults other than partitions, which do not apply to `madsim::net`; use \
                     `wavetank-tokio` or `host.net()`";
         notes.push(RunNote::new(NoteKind::Unchecked, world.now(), "", text));
+    }
+    if world.madsim_usage.missed_faults(world.now()).any(|(_, api)| api == MadsimApi::Time) {
+        let text = format!("leases were not tested: a {MISSED_CLOCK_FAULT}");
+        notes.push(RunNote::new(NoteKind::Warning, world.now(), "", text));
     }
     notes
 }

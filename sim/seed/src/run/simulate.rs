@@ -400,7 +400,8 @@ fn run_on_this_thread(
         // The run is over, so a panic in a node's `Drop` is ignored.
         let _ = catch_node_panic(|| drop(body));
     }
-    report.scenario_error = report.scenario_error.or(crate::escape::take_escape());
+    // An escape often leads to a panic, whose message says less about the cause.
+    report.scenario_error = crate::escape::take_escape().or(report.scenario_error);
     if tokio_runtime.metrics().num_alive_tasks() > 0 {
         report.scenario_error.get_or_insert(unsupported::TOKIO_SPAWN_UNSUPPORTED.to_string());
     }

@@ -11,6 +11,6 @@ use tokio_real::runtime::{Builder, Runtime};
 pub(super) fn build_seeded_runtime(seed: u64) -> Runtime {
     let mut builder = Builder::new_current_thread();
     #[cfg(tokio_unstable)]
-    builder.rng_seed(tokio_real::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    builder.rng_seed(tokio_real::runtime::RngSeed::from_bytes(&seed.to_le_bytes())); // If this unstable API of tokio has changed, run `cargo update tokio --precise 1.55.1`.
     builder.build().expect("a runtime without I/O needs no resources")
 }

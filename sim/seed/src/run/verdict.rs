@@ -4,7 +4,11 @@
 
 use std::sync::Arc;
 
+use host::Wall;
+use host::internal::certificates::{certificate_hint, rejects_certificate};
+
 use super::bounds::{Measured, check_bounds};
+use super::fault_effects::MISSED_CLOCK_FAULT;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use super::{fault_effects, first_failure};
@@ -89,6 +93,13 @@ pub(super) fn build_outcome(
     {
         let text = "no final fault restarted the services, so the missing writes may be waiting for a worker that is stuck";
         evidence.notes.extend([RunNote::new(NoteKind::Hint, virtual_ns, "", text), threads]);
+    }
+    let mistakes = evidence.test_mistake.iter().map(|mistake| &mistake.text);
+    if violations.iter().map(|it| &it.text).chain(mistakes).any(|text| rejects_certificate(text)) {
+        let hint = certificate_hint(Wall(world.clocks.true_wall_ns(virtual_ns)));
+        if evidence.notes.iter().all(|note| note.text != hint) {
+            evidence.notes.push(RunNote::new(NoteKind::Hint, virtual_ns, "", hint));
+        }
     }
     let extrapolations = find_extrapolations(scenario, &world, &metrics);
     let warning = |it: &Extrapolation| RunNote::new(NoteKind::Warning, 0, "", it.to_string());
@@ -221,6 +232,9 @@ fn collect_evidence(
     evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
     evidence.notes.splice(..0, world.env.notes.iter().cloned());
     evidence.notes.extend(fault_effects::madsim_notes(world));
+    if world.madsim_usage.has_missed_scripted_fault() {
+        evidence.vacuity_reasons.push(format!("a script's {MISSED_CLOCK_FAULT}"));
+    }
     evidence.is_complete = report.completed_all_phases;
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),

@@ -14,6 +14,7 @@ use host::unit::Ratio;
 
 use super::TopLevelKeys;
 use super::bounds::{BOUNDS_KEY, Bound};
+use super::date::StartDate;
 use super::names::{Choices, pick_value};
 use crate::aim::Aim;
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
@@ -97,6 +98,9 @@ host::settings! {
         /// A file with the costs that a run with `computation = "charged"` has measured. The command
         /// that replays such a run sets it.
         costs: Text = "";
+        /// The date and time at which the run starts, in UTC: `2030-06-15`, `2030-06-15T12:00:00Z`, or
+        /// `@` and the seconds since 1970. Set it if certificates or tokens must be valid.
+        date: StartDate = "2026-01-01";
     }
 
     /// The keys in `[ci]`.

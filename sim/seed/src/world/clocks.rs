@@ -39,6 +39,11 @@ impl Clocks {
         Clocks { by_host, wall_base_ns }
     }
 
+    /// The time since 1970 that a correct wall clock shows at `now`.
+    pub fn true_wall_ns(&self, now: Time) -> u64 {
+        self.wall_base_ns.saturating_add(now)
+    }
+
     /// Returns how far the host's wall clock is ahead of true time.
     pub(super) fn wall_error_ns(&self, now: Time, host: usize) -> i64 {
         self.by_host[host].full_resolution.wall(now).0 as i64 - (self.wall_base_ns + now) as i64
@@ -78,6 +83,8 @@ impl IndexMut<usize> for Clocks {
 pub(crate) struct Clock {
     host: usize,
     full_resolution: HostClock,
+    /// The monotonic clock's reading at virtual time 0.
+    origin_ns: u64,
     /// The drift without any fault.
     base_drift_ppm: i64,
     drifts_ppm: ActiveFaultValues<i64>,
@@ -111,6 +118,7 @@ impl Clock {
         full_resolution.set_drift(0, sample_signed(hardware.clock_drift_ppm));
         Clock {
             host,
+            origin_ns: origin,
             base_drift_ppm: full_resolution.drift_ppm(),
             full_resolution,
             ..Clock::default()
@@ -120,6 +128,12 @@ impl Clock {
     /// The clocks at full resolution. Reading them does not count as a fault's effect.
     pub fn full_resolution(&self) -> &HostClock {
         &self.full_resolution
+    }
+
+    /// How far the monotonic clock has advanced from the start of the run to `reading`.
+    pub fn since_start(&self, reading: Mono) -> u64 {
+        // A coarse clock may round down past its origin.
+        reading.0.saturating_sub(self.origin_ns)
     }
 
     /// What the node would read from its monotonic clock. This does not count as a fault's effect.
