@@ -31,33 +31,27 @@ mod client;
 #[cfg(not(without_compat))]
 #[path = "storm/compat.rs"]
 mod compat;
-#[path = "storm/fault.rs"]
-mod fault;
-#[path = "storm/replay.rs"]
-mod replay;
 #[path = "storm/runtime.rs"]
 mod runtime;
 #[path = "storm/setup.rs"]
 mod setup;
-#[path = "storm/target_directory.rs"]
-mod target_directory;
 
 use std::fmt::Debug;
 use std::future::Future;
-use std::io::Write;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, Location};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
 pub use client::{Client, Operation};
-pub use fault::Fault;
-use replay::{Role, StormInTest};
+pub use testkit::fault::Fault;
+use testkit::fault::FaultFields;
+use testkit::replay::{self, Role, StormInTest};
+use testkit::simulator::simulator_binary;
+use testkit::target_directory::target_directory;
 use toml_writer::ToTomlValue;
 
-const HOSTS_ENV_VAR: &str = "WAVETANK_HOSTS";
 /// The maximum number of report lines in a failing test's panic message.
 const REPORT_LINES_MAX: usize = 40;
 /// The first line of the panic message of a storm that ran and failed.
@@ -133,7 +127,7 @@ pub struct Storm {
     host_count: u64,
     client_fn: Option<ClientFn>,
     setup_fn: Option<ClientFn>,
-    faults: Vec<Fault>,
+    faults: Vec<FaultFields>,
     has_default_faults: bool,
     /// Where the test called `of`, `client` and `setup`.
     closure_sites: Vec<&'static Location<'static>>,
@@ -214,7 +208,7 @@ impl Storm {
     /// Adds a fault to every seed, besides the default ones. Its time counts from boot, or from the
     /// end of [`Storm::setup`]. The clients start at 1 s.
     pub fn fault(mut self, fault: Fault) -> Storm {
-        self.faults.push(fault);
+        self.faults.push(FaultFields::of(fault));
         self
     }
 
@@ -258,7 +252,7 @@ impl Storm {
         match Role::of_process() {
             None => self.run_simulator(&storm),
             Some(role) if storm.is_wanted() => self.run_in_role(role),
-            Some(_) => storm.skip(),
+            Some(_) => storm.skip(FAILURE_HEADLINE),
         }
     }
 
@@ -308,7 +302,7 @@ impl Storm {
         command.args(["storm", "--hosts", &self.host_count.to_string()]);
         command.args(["--seeds", &format!("{}..{}", self.seeds.start, self.seeds.end)]);
         let exe = std::env::current_exe().unwrap_or_default();
-        let scenario_dir = target_directory::target_directory(&exe).join("storms");
+        let scenario_dir = target_directory(&exe).join("storms");
         std::fs::create_dir_all(&scenario_dir)
             .expect("failed to create the directory for the scenario");
         let mut name = storm.test.replace("::", ".");
@@ -380,43 +374,10 @@ impl Storm {
 }
 
 /// The `[[fault]]` table with which a fault reaches the simulator's process.
-fn fault_table(fault: &Fault) -> String {
+fn fault_table(fault: &FaultFields) -> String {
     let keys = fault.keys(DEFAULT_FAULT_TIME).into_iter();
     let lines = keys.map(|(key, value)| format!("{key} = {}\n", value.to_toml_value()));
     format!("[[fault]]\n{}", lines.collect::<String>())
-}
-
-/// Returns the path of the simulator binary, building it first if necessary.
-fn simulator_binary() -> &'static Path {
-    static BINARY_PATH: OnceLock<PathBuf> = OnceLock::new();
-    BINARY_PATH.get_or_init(|| {
-        if let Some(path) = std::env::var_os("WAVETANK") {
-            return path.into();
-        }
-        let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let program = package.join("target/release/wavetank");
-        if !program.exists() {
-            // Bypass `eprintln!`, whose output the test harness captures.
-            let text =
-                b"\nwavetank: building the simulator (first use only); this takes a few minutes\n";
-            let _ = std::io::stderr().write_all(text);
-        }
-        let mut build = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
-        build.args(["build", "--release", "--package", "wavetank", "--bin", "wavetank"]);
-        // Do not pass on the test's build flags. The simulator's flags are configured in its
-        // package directory.
-        let is_build_setting = |name: &str| {
-            name.contains("RUSTFLAGS")
-                || name.starts_with("CARGO_BUILD_")
-                || name == "CARGO_TARGET_DIR"
-        };
-        for (name, _) in std::env::vars().filter(|(name, _)| is_build_setting(name)) {
-            build.env_remove(name);
-        }
-        let status = build.current_dir(package).status().expect("failed to start cargo");
-        assert!(status.success(), "wavetank: failed to build the simulator; see the errors above");
-        program
-    })
 }
 
 #[cfg(not(without_compat))]

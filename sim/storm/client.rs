@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::HOSTS_ENV_VAR;
+use testkit::replay::HOSTS_ENV_VAR;
 
 const PHASE_ENV_VAR: &str = "WAVETANK_PHASE";
 const CLIENT_RUN_ENV_VAR: &str = "WAVETANK_RUN";

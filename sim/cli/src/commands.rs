@@ -18,6 +18,7 @@ pub mod reproduce;
 pub mod run;
 pub mod show;
 pub mod shrink;
+pub mod sim_test;
 pub mod state;
 pub mod storm;
 pub mod study;

@@ -12,8 +12,8 @@ use report::terminal;
 
 use crate::commands::{
     calibrate, cause, check_program, compare, crash, diff, explain, incidents, judge, list, man,
-    merge, plants, probe, reproduce, run, show, shrink, state, storm, study, sweep, tour, tune,
-    update_results, verify, witness,
+    merge, plants, probe, reproduce, run, show, shrink, sim_test, state, storm, study, sweep, tour,
+    tune, update_results, verify, witness,
 };
 use crate::help;
 
@@ -85,6 +85,9 @@ enum CliCommand {
     /// Run one seed in a separate process, for `verify`.
     #[command(hide = true)]
     Witness(witness::WitnessArgs),
+    /// Run a `Sim` test whose hosts are processes.
+    #[command(hide = true, name = harness::processes::SUBCOMMAND)]
+    SimTest(sim_test::SimTestArgs),
 }
 
 /// Parses the process's arguments and runs the command.
@@ -160,6 +163,7 @@ fn dispatch(session: &Session, command: CliCommand) -> Result<i32, Error> {
         CliCommand::Diff(args) => diff::cmd_diff(session, &args),
         CliCommand::State(args) => state::cmd_state(session, &args),
         CliCommand::Cause(args) => cause::cmd_cause(session, &args),
+        CliCommand::SimTest(args) => sim_test::cmd_sim_test(&args),
         CliCommand::Witness(args) => witness::cmd_witness(session, &args),
         CliCommand::Study(args) => study::cmd_study(session, &args),
     }

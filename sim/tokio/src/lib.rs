@@ -1,18 +1,29 @@
-//! tokio, with a simulated network, disk and clock. Depend on this crate under tokio's name:
+//! Simulation tests for Rust services. A [`sim::Sim`] runs the hosts of a cluster and their clients from
+//! a `#[test]`, under faults and in virtual time. The same test runs in two modes.
+//!
+//! **Each host is a process**, and may use threads, `std::fs` and any library. This needs no compiler
+//! flags, and no change to the service or its dependencies:
+//!
+//! ```toml
+//! [dev-dependencies]
+//! wavetank-tokio = { git = "URL", features = ["sim"] }
+//! ```
+//!
+//! **All hosts share the test's process** in a build with `--cfg madsim --cfg tokio_unstable`. That is
+//! many times faster, but allows no threads. The service depends on this crate under tokio's name:
 //!
 //! ```toml
 //! tokio = { package = "wavetank-tokio", git = "URL", features = ["full"] }
 //! ```
 //!
-//! In an ordinary build it only re-exports tokio. With `--cfg madsim --cfg tokio_unstable`, the
-//! modules `net`, `fs` and `signal` act on a simulated host, and a [`sim::Sim`] runs such hosts from
-//! a `#[test]`. Tasks, timers and channels are always tokio's own: each host has a real runtime, so
-//! dependencies that spawn and sleep need no change.
+//! Without the flags that only re-exports tokio. With them, the modules `net`, `fs` and `signal` act on a
+//! simulated host. Tasks, timers and channels are always tokio's own: each host has a real runtime, so
+//! dependencies that spawn, sleep and open sockets need no change.
 //!
 //! # Supported API
 //!
 //! Everything in these docs. The simulated types have the common methods of their namesakes in tokio,
-//! which documents them. They have no file descriptor.
+//! which documents them. A simulated file has no descriptor.
 //!
 //! # Example
 //!
@@ -60,11 +71,13 @@ mod libc_hooks;
 #[cfg(all(madsim, tokio_unstable))]
 mod machine;
 #[cfg(all(madsim, tokio_unstable))]
+pub mod madsim;
+#[cfg(all(madsim, tokio_unstable))]
 pub mod net;
 #[cfg(all(madsim, tokio_unstable))]
 pub mod signal;
-// The compiler quotes these two lines to a test that is built without the flags.
-#[cfg(all(madsim, tokio_unstable))]
-pub mod sim; // This needs a build with RUSTFLAGS='--cfg madsim --cfg tokio_unstable'.
+// The compiler quotes these two lines to a test that is built with neither the feature nor the flags.
+#[cfg(any(all(madsim, tokio_unstable), all(feature = "sim", not(madsim))))]
+pub mod sim; // This needs the feature `sim`, or a build with RUSTFLAGS='--cfg madsim --cfg tokio_unstable'.
 #[cfg(all(madsim, tokio_unstable))]
 pub mod task;

@@ -1,52 +1,69 @@
-//! Replaces functions of libc, as madsim does for the clocks. They differ from libc's only while
-//! simulated code is running. All unsafe code of the crate is in this module.
+//! Replaces functions of libc. They differ from libc's only while simulated code is running, or on a
+//! simulated descriptor. All unsafe code for running in one process is in this module.
 //!
 //! The definitions are all in this file, so that they end up in the object file that has
 //! [`activate`], and the linker cannot leave them out.
 
 #![allow(unsafe_code)]
 
+mod address;
+pub(crate) mod caller;
+mod clocks;
+mod errno;
+mod files;
 pub(crate) mod metadata;
+#[cfg(target_arch = "x86_64")]
+mod raw_syscalls;
+pub(crate) mod sockets;
 mod stdio;
 pub(crate) mod thread;
 
-use std::cell::Cell;
-use std::ffi::{CStr, OsStr, c_char, c_int, c_long, c_uint, c_void};
+use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering::Relaxed};
 
-use crate::machine::disk::{LastLink, WORKING_DIRECTORY};
-use crate::machine::{Machine, watchdog};
+use caller::is_simulated;
+use errno::{fail_with, refuse};
+use files::{USE_FS, on_fopen, on_open, refuse_file, to_path};
+use libc::{epoll_event, iovec, msghdr, sockaddr, socklen_t, timespec};
 
-const USE_FS: &str = "use `tokio::fs` instead of `std::fs`";
-const USE_NET: &str = "use `tokio::net` instead of `std::net`, and give libraries their sockets \
-                       through `tokio::glue`";
-const USE_STORM: &str = "test a program that starts processes with `wavetank::Storm`";
-
-thread_local! {
-    static IS_THREAD_OF_RUN: Cell<bool> = const { Cell::new(false) };
-}
+use crate::machine::Machine;
+use crate::machine::disk::WORKING_DIRECTORY;
+use crate::net::descriptor::is_simulated_fd;
 
 /// Enables the hooks for the run that `machine` is in.
 #[inline(never)]
 pub(crate) fn activate(machine: &Machine) {
-    IS_THREAD_OF_RUN.set(true);
+    if !caller::is_thread_of_run() {
+        #[cfg(target_arch = "x86_64")]
+        raw_syscalls::trap_on_this_thread();
+        caller::mark_thread_of_run();
+    }
+    clocks::check_linked(machine);
     stdio::configure(machine);
 }
 
-fn is_simulated() -> bool {
-    IS_THREAD_OF_RUN.get() && seed::internal::is_node_code_running()
+/// The address of libc's own function of this name, which must end with NUL.
+fn original(cache: &AtomicPtr<c_void>, name: &str) -> *mut c_void {
+    if cache.load(Relaxed).is_null() {
+        // SAFETY: the name is a C string.
+        cache.store(unsafe { libc::dlsym(libc::RTLD_NEXT, name.as_ptr().cast()) }, Relaxed);
+    }
+    let address = cache.load(Relaxed);
+    assert!(!address.is_null(), "libc has no {name}");
+    address
 }
 
-/// Defines functions of libc. In simulated code, a function returns the value of its expression,
-/// unless that is `None`. Otherwise it calls libc's function.
+/// Defines functions of libc. If the condition after `if` holds, a function returns the value of its
+/// expression, unless that is `None`. Otherwise it calls libc's function, whose name may follow `for`.
 ///
 /// A variadic function is declared with the most arguments that it takes. On Linux, integers are
 /// passed in the same way in both cases.
 macro_rules! hooks {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty = $simulated:expr;)*) => {$(
+    ($(
+        fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $(, for $replaced:ident)?
+            $(, if $condition:expr)? => $simulated:expr;
+    )*) => {$(
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             type Function = unsafe extern "C" fn($($type),*) -> $result;
@@ -54,63 +71,59 @@ macro_rules! hooks {
             static ORIGINAL: AtomicPtr<c_void> = AtomicPtr::new(std::ptr::null_mut());
             // SAFETY: the caller keeps the contract of libc's function, which has this signature.
             unsafe {
-                if is_simulated() && let Some(result) = $simulated {
+                if hooks!(@first $($condition,)? is_simulated()) && let Some(result) = $simulated {
                     return result;
                 }
-                if ORIGINAL.load(Relaxed).is_null() {
-                    let name = concat!(stringify!($name), "\0").as_ptr().cast();
-                    ORIGINAL.store(libc::dlsym(libc::RTLD_NEXT, name), Relaxed);
-                }
-                let original = ORIGINAL.load(Relaxed);
-                assert!(!original.is_null(), concat!("libc has no ", stringify!($name)));
-                std::mem::transmute::<*mut c_void, Function>(original)($($argument),*)
+                let name = hooks!(@first $(concat!(stringify!($replaced), "\0"),)? concat!(stringify!($name), "\0"));
+                std::mem::transmute::<*mut c_void, Function>(original(&ORIGINAL, name))($($argument),*)
             }
         }
     )*};
+    (@first $first:expr $(, $rest:expr)?) => { $first };
 }
 
 type Text = *const c_char;
 type Opaque = *mut c_void;
 
 hooks! {
-    fn open(path: Text, flags: c_int, mode: c_uint) -> c_int = on_open(to_path(path), flags);
-    fn open64(path: Text, flags: c_int, mode: c_uint) -> c_int = on_open(to_path(path), flags);
-    fn openat(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =
+    fn open(path: Text, flags: c_int, mode: c_uint) -> c_int => on_open(to_path(path), flags);
+    fn open64(path: Text, flags: c_int, mode: c_uint) -> c_int => on_open(to_path(path), flags);
+    fn openat(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =>
         on_open(to_path(path), flags);
-    fn openat64(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =
+    fn openat64(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =>
         on_open(to_path(path), flags);
-    fn opendir(path: Text) -> Opaque =
+    fn opendir(path: Text) -> Opaque =>
         on_open(to_path(path), libc::O_RDONLY).map(|_| std::ptr::null_mut());
-    fn fopen(path: Text, mode: Text) -> Opaque = on_fopen(to_path(path), CStr::from_ptr(mode));
-    fn fopen64(path: Text, mode: Text) -> Opaque = on_fopen(to_path(path), CStr::from_ptr(mode));
-    fn readlink(path: Text, out: Opaque, len: usize) -> isize =
+    fn fopen(path: Text, mode: Text) -> Opaque => on_fopen(to_path(path), CStr::from_ptr(mode));
+    fn fopen64(path: Text, mode: Text) -> Opaque => on_fopen(to_path(path), CStr::from_ptr(mode));
+    fn readlink(path: Text, out: Opaque, len: usize) -> isize =>
         on_open(to_path(path), libc::O_RDONLY).map(|_| -1);
-    fn creat(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
-    fn creat64(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
-    fn mkstemp(path: Text) -> c_int = refuse_file("creating", to_path(path));
-    fn mkstemp64(path: Text) -> c_int = refuse_file("creating", to_path(path));
-    fn mkdirat(at: c_int, path: Text, mode: c_uint) -> c_int =
+    fn creat(path: Text, mode: c_uint) -> c_int => refuse_file("creating", to_path(path));
+    fn creat64(path: Text, mode: c_uint) -> c_int => refuse_file("creating", to_path(path));
+    fn mkstemp(path: Text) -> c_int => refuse_file("creating", to_path(path));
+    fn mkstemp64(path: Text) -> c_int => refuse_file("creating", to_path(path));
+    fn mkdirat(at: c_int, path: Text, mode: c_uint) -> c_int =>
         refuse_file("creating", to_path(path));
-    fn mkdir(path: Text, mode: c_uint) -> c_int = refuse_file("creating", to_path(path));
-    fn rmdir(path: Text) -> c_int = refuse_file("removing", to_path(path));
-    fn unlink(path: Text) -> c_int = refuse_file("removing", to_path(path));
-    fn unlinkat(at: c_int, path: Text, flags: c_int) -> c_int =
+    fn mkdir(path: Text, mode: c_uint) -> c_int => refuse_file("creating", to_path(path));
+    fn rmdir(path: Text) -> c_int => refuse_file("removing", to_path(path));
+    fn unlink(path: Text) -> c_int => refuse_file("removing", to_path(path));
+    fn unlinkat(at: c_int, path: Text, flags: c_int) -> c_int =>
         refuse_file("removing", to_path(path));
-    fn rename(from: Text, to: Text) -> c_int = refuse_file("renaming", to_path(from));
-    fn renameat(from_at: c_int, from: Text, at: c_int, to: Text) -> c_int =
+    fn rename(from: Text, to: Text) -> c_int => refuse_file("renaming", to_path(from));
+    fn renameat(from_at: c_int, from: Text, at: c_int, to: Text) -> c_int =>
         refuse_file("renaming", to_path(from));
-    fn remove(path: Text) -> c_int = refuse_file("removing", to_path(path));
-    fn link(from: Text, path: Text) -> c_int = refuse_file("creating", to_path(path));
-    fn linkat(from_at: c_int, from: Text, at: c_int, path: Text, flags: c_int) -> c_int =
+    fn remove(path: Text) -> c_int => refuse_file("removing", to_path(path));
+    fn link(from: Text, path: Text) -> c_int => refuse_file("creating", to_path(path));
+    fn linkat(from_at: c_int, from: Text, at: c_int, path: Text, flags: c_int) -> c_int =>
         refuse_file("creating", to_path(path));
-    fn symlink(target: Text, path: Text) -> c_int = refuse_file("creating", to_path(path));
-    fn chmod(path: Text, mode: c_uint) -> c_int = refuse_file("changing", to_path(path));
-    fn truncate(path: Text, len: c_long) -> c_int = refuse_file("changing", to_path(path));
-    fn truncate64(path: Text, len: i64) -> c_int = refuse_file("changing", to_path(path));
-    fn chdir(path: Text) -> c_int = refuse("changing the working directory", "join paths instead");
-    fn fsync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
-    fn fdatasync(fd: c_int) -> c_int = refuse("an fsync of a real file", USE_FS);
-    fn statx(at: c_int, path: Text, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int =
+    fn symlink(target: Text, path: Text) -> c_int => refuse_file("creating", to_path(path));
+    fn chmod(path: Text, mode: c_uint) -> c_int => refuse_file("changing", to_path(path));
+    fn truncate(path: Text, len: c_long) -> c_int => refuse_file("changing", to_path(path));
+    fn truncate64(path: Text, len: i64) -> c_int => refuse_file("changing", to_path(path));
+    fn chdir(path: Text) -> c_int => refuse("changing the working directory", Some("join paths instead"));
+    fn fsync(fd: c_int) -> c_int => refuse("an fsync of a real file", Some(USE_FS));
+    fn fdatasync(fd: c_int) -> c_int => refuse("an fsync of a real file", Some(USE_FS));
+    fn statx(at: c_int, path: Text, flags: c_int, mask: c_uint, out: *mut libc::statx) -> c_int =>
         metadata::simulated_statx(at, to_path(path), flags).map(|result| match result {
             Ok(statx) => {
                 out.write(statx);
@@ -118,40 +131,127 @@ hooks! {
             }
             Err(error) => fail_with(error.raw_os_error().unwrap_or(libc::ENOENT)),
         });
-    fn getcwd(out: *mut u8, len: usize) -> *mut u8 =
+    fn getcwd(out: *mut u8, len: usize) -> *mut u8 =>
         (!out.is_null() && len > WORKING_DIRECTORY.len()).then(|| {
             out.copy_from(WORKING_DIRECTORY.as_ptr(), WORKING_DIRECTORY.len());
             out.add(WORKING_DIRECTORY.len()).write(0);
             out
         });
 
-    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int =
-        refuse("opening a real socket", USE_NET);
-    fn getaddrinfo(name: Text, service: Text, hints: Opaque, out: Opaque) -> c_int =
-        refuse(&format!("looking up {:?} in the real DNS", to_path(name)), USE_NET)
-            .map(|_| libc::EAI_SYSTEM);
-
-    fn fork() -> c_int = refuse("starting a process", USE_STORM);
+    fn fork() -> c_int => refuse("starting a process", None);
     fn posix_spawnp(
         pid: Opaque, file: Text, actions: Opaque, attributes: Opaque, args: Opaque, env: Opaque
-    ) -> c_int = refuse(&format!("starting {:?}", to_path(file)), USE_STORM).map(|_| libc::EPERM);
+    ) -> c_int => refuse(&format!("starting {:?}", to_path(file)), None).map(|_| libc::EPERM);
 
-    fn nanosleep(span: Opaque, left: Opaque) -> c_int = on_sleep();
-    fn clock_nanosleep(clock: c_int, flags: c_int, span: Opaque, left: Opaque) -> c_int = on_sleep();
+    fn nanosleep(span: Opaque, left: Opaque) -> c_int => on_sleep();
+    fn clock_nanosleep(clock: c_int, flags: c_int, span: Opaque, left: Opaque) -> c_int => on_sleep();
 
-    fn write(fd: c_int, data: *const u8, len: usize) -> isize =
-        (len > 0 && stdio::on_write(fd, std::slice::from_raw_parts(data, len)))
-            .then_some(len as isize);
-    fn abort() -> () = stdio::on_abort();
+    // A handler of the real tokio would keep Ctrl-C from ending the test.
+    fn sigaction(signal: c_int, new: Opaque, old: *mut libc::sigaction) -> c_int =>
+        (signal == libc::SIGINT || signal == libc::SIGTERM).then(|| {
+            old.as_mut().into_iter().for_each(|old| *old = std::mem::zeroed());
+            0
+        });
+    fn abort() -> () => stdio::on_abort();
 
     fn syscall(
         number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize
-    ) -> c_long = match number {
+    ) -> c_long => match number {
         // rand 0.8 seeds itself with the bare syscall, which bypasses madsim's `getrandom`.
         libc::SYS_getrandom => Some(libc::getrandom(a as Opaque, b, 0) as c_long),
         libc::SYS_futex => on_futex(b as c_int, d != 0),
         _ => None,
     };
+}
+
+// madsim defines the first two under libc's names. `build.rs` makes the linker prefer these.
+hooks! {
+    fn wavetank_clock_gettime(id: c_int, out: *mut timespec) -> c_int, for clock_gettime, if true =>
+        clocks::read(id).map(|time| {
+            out.write(timespec { tv_sec: time.as_secs() as _, tv_nsec: time.subsec_nanos() as _ });
+            0
+        });
+    fn wavetank_gettimeofday(out: *mut libc::timeval, zone: Opaque) -> c_int, for gettimeofday, if !out.is_null() =>
+        clocks::read(libc::CLOCK_REALTIME).map(|time| {
+            out.write(libc::timeval { tv_sec: time.as_secs() as _, tv_usec: time.subsec_micros() as _ });
+            0
+        });
+    // Released tests may depend on the real date here, as OpenSSL does to check a certificate.
+    fn time(out: *mut libc::time_t) -> libc::time_t, if is_simulated() && seed::internal::has_own_date() =>
+        clocks::read(libc::CLOCK_REALTIME).map(|time| {
+            out.as_mut().into_iter().for_each(|out| *out = time.as_secs() as _);
+            time.as_secs() as _
+        });
+}
+
+hooks! {
+    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int => sockets::socket(domain, kind);
+    fn socketpair(domain: c_int, kind: c_int, protocol: c_int, out: *mut [c_int; 2]) -> c_int =>
+        sockets::socketpair(domain, kind, &mut *out);
+    fn getaddrinfo(name: Text, service: Text, hints: *const libc::addrinfo, out: *mut *mut libc::addrinfo) -> c_int =>
+        Some(address::getaddrinfo(to_path(name), to_path(service), hints.as_ref(), &mut *out));
+    fn epoll_create1(flags: c_int) -> c_int => sockets::descriptor_for_runtime();
+    fn eventfd(count: c_uint, flags: c_int) -> c_int => sockets::descriptor_for_runtime();
+    fn epoll_ctl(epoll: c_int, operation: c_int, fd: c_int, event: *mut epoll_event) -> c_int,
+        if is_simulated_fd(epoll) || is_simulated_fd(fd) =>
+        Some(sockets::epoll_ctl(epoll, operation, fd, event.as_ref()));
+    fn epoll_wait(epoll: c_int, out: *mut epoll_event, len: c_int, timeout: c_int) -> c_int,
+        if is_simulated_fd(epoll) || is_simulated() => sockets::epoll_wait(epoll, out, len, timeout);
+    fn poll(fds: *mut libc::pollfd, len: libc::nfds_t, timeout: c_int) -> c_int =>
+        (0..len as usize).any(|index| is_simulated_fd((*fds.add(index)).fd)).then(sockets::refuse_blocking);
+
+    fn bind(fd: c_int, address: *const sockaddr, len: socklen_t) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::bind(fd, address::read(address, len)));
+    fn listen(fd: c_int, backlog: c_int) -> c_int, if is_simulated_fd(fd) => Some(sockets::listen(fd));
+    fn connect(fd: c_int, address: *const sockaddr, len: socklen_t) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::connect(fd, address::read(address, len)));
+    fn accept(fd: c_int, out: *mut sockaddr, len: *mut socklen_t) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::accept(fd, address::Out::new(out, len), 0));
+    fn accept4(fd: c_int, out: *mut sockaddr, len: *mut socklen_t, flags: c_int) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::accept(fd, address::Out::new(out, len), flags));
+    fn shutdown(fd: c_int, how: c_int) -> c_int, if is_simulated_fd(fd) => Some(sockets::shutdown(fd, how));
+    fn close(fd: c_int) -> c_int, if is_simulated_fd(fd) => Some(sockets::close(fd));
+    fn getsockname(fd: c_int, out: *mut sockaddr, len: *mut socklen_t) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::getsockname(fd, address::Out::new(out, len)));
+    fn getpeername(fd: c_int, out: *mut sockaddr, len: *mut socklen_t) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::getpeername(fd, address::Out::new(out, len)));
+    fn setsockopt(fd: c_int, level: c_int, name: c_int, value: *const u8, len: socklen_t) -> c_int,
+        if is_simulated_fd(fd) => Some(sockets::setsockopt(fd, (level, name), sockets::slice(value, len as usize)));
+    fn getsockopt(fd: c_int, level: c_int, name: c_int, out: *mut u8, len: *mut socklen_t) -> c_int,
+        if is_simulated_fd(fd) => Some(sockets::getsockopt(fd, (level, name), out, &mut *len));
+    fn fcntl(fd: c_int, command: c_int, argument: c_long) -> c_int, if true =>
+        sockets::fcntl(fd, command, argument as c_int);
+    fn ioctl(fd: c_int, request: std::ffi::c_ulong, argument: *mut c_int) -> c_int, if is_simulated_fd(fd) =>
+        Some(sockets::ioctl(fd, request as _, argument.as_mut()));
+
+    fn read(fd: c_int, out: Opaque, len: usize) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::receive(fd, &[iovec { iov_base: out, iov_len: len }], 0, address::Out::NONE));
+    fn readv(fd: c_int, out: *const iovec, count: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::receive(fd, sockets::slice(out, count as usize), 0, address::Out::NONE));
+    fn recv(fd: c_int, out: Opaque, len: usize, flags: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::receive(fd, &[iovec { iov_base: out, iov_len: len }], flags, address::Out::NONE));
+    fn recvfrom(fd: c_int, out: Opaque, len: usize, flags: c_int, from: *mut sockaddr, from_len: *mut socklen_t) -> isize,
+        if is_simulated_fd(fd) =>
+        Some(sockets::receive(fd, &[iovec { iov_base: out, iov_len: len }], flags, address::Out::new(from, from_len)));
+    fn recvmsg(fd: c_int, message: *mut msghdr, flags: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::recvmsg(fd, &mut *message, flags));
+
+    fn write(fd: c_int, data: *const u8, len: usize) -> isize, if is_simulated_fd(fd) || is_simulated() => {
+        let data = sockets::slice(data, len);
+        if is_simulated_fd(fd) {
+            Some(sockets::send(fd, data, 0, None))
+        } else {
+            (len > 0 && stdio::on_write(fd, data)).then_some(len as isize)
+        }
+    };
+    fn writev(fd: c_int, data: *const iovec, count: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::send(fd, &sockets::gather(sockets::slice(data, count as usize)), 0, None));
+    fn send(fd: c_int, data: *const u8, len: usize, flags: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::send(fd, sockets::slice(data, len), flags, None));
+    fn sendto(fd: c_int, data: *const u8, len: usize, flags: c_int, to: *const sockaddr, to_len: socklen_t) -> isize,
+        if is_simulated_fd(fd) => Some(sockets::send(fd, sockets::slice(data, len), flags, address::read(to, to_len)));
+    fn sendmsg(fd: c_int, message: *const msghdr, flags: c_int) -> isize, if is_simulated_fd(fd) =>
+        Some(sockets::sendmsg(fd, &*message, flags));
 }
 
 /// Not in [`hooks`], because before glibc 2.36 `dlsym` finds a version that rejects a null `out`.
@@ -186,54 +286,9 @@ unsafe extern "C" fn realpath(path: Text, out: *mut c_char) -> *mut c_char {
     }
 }
 
-/// # Safety
-/// `text` is null, or a C string that outlives the result.
-unsafe fn to_path<'a>(text: Text) -> &'a Path {
-    // SAFETY: the caller guarantees it.
-    let text = if text.is_null() { c"" } else { unsafe { CStr::from_ptr(text) } };
-    Path::new(OsStr::from_bytes(text.to_bytes()))
-}
-
-/// Fails the call with `EPERM`, and the run with an error.
-fn refuse(action: &str, advice: &str) -> Option<c_int> {
-    // A process that is killed would not have run its destructors.
-    if caller().is_some_and(|machine| machine.resources.is_exiting()) {
-        return Some(fail_with(libc::EPERM));
-    }
-    let host = caller().map_or("a madsim task".into(), |it| it.host.name().to_string());
-    let message = format!("{host}: {action} escapes the simulation; {advice}");
-    watchdog::record_escape(&message);
-    seed::internal::report_escape(message);
-    Some(fail_with(libc::EPERM))
-}
-
-fn fail_with(errno: c_int) -> c_int {
-    // SAFETY: each thread has its own `errno`.
-    unsafe { libc::__errno_location().write(errno) };
-    -1
-}
-
-fn refuse_file(action: &str, path: &Path) -> Option<c_int> {
-    refuse(&format!("{action} {path:?} on the real disk"), USE_FS)
-}
-
-/// Real files may be read, as for certificates, unless the program must mean a simulated one.
-fn on_open(path: &Path, flags: c_int) -> Option<c_int> {
-    if flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY {
-        return if path == "/dev/null" { None } else { refuse_file("writing to", path) };
-    }
-    caller()?.mounted_disk()?.find(path, LastLink::Follow).ok()?;
-    refuse_file("reading", path)
-}
-
-fn on_fopen(path: &Path, mode: &CStr) -> Option<Opaque> {
-    let writes = mode.to_bytes().iter().any(|letter| b"wa+".contains(letter));
-    on_open(path, if writes { libc::O_RDWR } else { libc::O_RDONLY }).map(|_| std::ptr::null_mut())
-}
-
 /// Virtual time cannot pass inside a call. The standard library panics if a sleep fails.
 fn on_sleep() -> Option<c_int> {
-    refuse("`std::thread::sleep`", "use `tokio::time::sleep`").map(|_| 0)
+    refuse("`std::thread::sleep`", Some("use `tokio::time::sleep`")).map(|_| 0)
 }
 
 /// No task can run during a timed wait, so it would always expire.
@@ -241,18 +296,10 @@ fn on_futex(operation: c_int, has_timeout: bool) -> Option<c_long> {
     let waits =
         matches!(operation & libc::FUTEX_CMD_MASK, libc::FUTEX_WAIT | libc::FUTEX_WAIT_BITSET);
     (waits && has_timeout).then(|| {
-        refuse("blocking a thread with a timeout", "use `tokio::sync` and `tokio::time::timeout`");
+        refuse(
+            "blocking a thread with a timeout",
+            Some("use `tokio::sync` and `tokio::time::timeout`"),
+        );
         fail_with(libc::ETIMEDOUT).into()
-    })
-}
-
-/// The process whose code is running. Unlike [`Machine::current`], this never panics.
-fn caller() -> Option<Arc<Machine>> {
-    Machine::entered().or_else(|| {
-        // madsim drops killed tasks outside any node, and only its `gethostname` can tell.
-        let mut name = [0u8; 64];
-        // SAFETY: the buffer has that length.
-        unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) };
-        name.starts_with(b"wavetank\0").then(Machine::of_madsim_task)?
     })
 }

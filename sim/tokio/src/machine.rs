@@ -2,12 +2,15 @@
 //! so they find it in a thread-local.
 
 pub(crate) mod disk;
-pub(crate) mod names;
+pub(crate) mod libraries;
 pub(crate) mod output;
+pub(crate) mod poller;
 pub(crate) mod ports;
+pub(crate) mod refusal;
 pub(crate) mod replies;
 pub(crate) mod resource;
 pub(crate) mod runtime;
+mod unstable;
 pub(crate) mod watchdog;
 
 use std::cell::RefCell;
@@ -19,14 +22,20 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use filesystem::CrashModel;
+use harness::mode::Contact;
+use harness::names::{HostNames, ip_of};
+use harness::server::ServerBoot;
 use host::backend::{Backend, OpFuture};
-use host::{Host, Mutex, Rng};
+use host::internal::certificates::certificate_hint;
+use host::unit::nanos;
+use host::{Host, Mutex, Rng, Wall};
 use madsim::task::NodeId;
+use seed::internal::{StdClock, StdClocks};
 use tokio::sync::{oneshot, watch};
 
 use disk::Disk;
-use names::HostNames;
 use output::Output;
+use poller::Poller;
 use ports::Ports;
 use replies::Replies;
 use resource::Resources;
@@ -58,7 +67,12 @@ pub(crate) struct Machine {
     pub host: Host,
     pub environment: Arc<Environment>,
     pub ip: Ipv4Addr,
-    is_server: bool,
+    /// A client has none.
+    pub server: Option<Arc<ServerBoot>>,
+    pub clocks: StdClocks,
+    pub poller: Arc<Poller>,
+    /// Whether it has reached another host.
+    pub contact: Mutex<Contact>,
     pub ports: Mutex<Ports>,
     pub output: Output,
     /// The signals for which the process has installed a handler.
@@ -81,19 +95,25 @@ impl Machine {
         environment: Arc<Environment>,
         crash_model: CrashModel,
         run: u64,
+        server: Option<Arc<ServerBoot>>,
     ) -> Arc<Machine> {
+        libraries::seed_this_thread(&host);
         let mut rng = host.rng("tokio", run);
+        let clocks = StdClocks::of_host(host.name());
         Arc::new(Machine {
-            ip: names::ip_of(host.name()),
-            is_server: host.name().starts_with('n'),
+            ip: ip_of(host.name()),
+            clocks,
+            poller: Arc::new(Poller::new(clocks)),
+            contact: Mutex::default(),
             ports: Mutex::new(Ports::new(&mut rng)),
             output: Output::new(&host),
             signal_handlers: Mutex::new(BTreeMap::new()),
             resources: Arc::default(),
-            replies: (!host.name().starts_with('n')).then(|| Arc::new(Replies::new(host.clone()))),
+            replies: server.is_none().then(|| Arc::new(Replies::new(host.clone()))),
             job_count: AtomicU64::new(0),
             rng: Mutex::new(rng),
             disk: OnceLock::new(),
+            server,
             crash_model,
             environment,
             host,
@@ -106,10 +126,22 @@ impl Machine {
         CURRENT.try_with(|current| current.borrow().clone()).ok()?
     }
 
+    /// Like [`Machine::entered`], without counting a reference.
+    pub fn with_entered<T>(act: impl FnOnce(&Machine) -> T) -> Option<T> {
+        CURRENT.try_with(|current| current.borrow().as_deref().map(act)).ok()?
+    }
+
     /// The process that owns the madsim task that is running.
     pub fn of_madsim_task() -> Option<Arc<Machine>> {
         let node = seed::internal::is_node_code_running().then(madsim::plugin::node)?;
         BY_MADSIM_NODE.try_with(|machines| machines.borrow().get(&node)?.upgrade()).ok()?
+    }
+
+    /// Some process of this thread's run.
+    pub fn any() -> Option<Arc<Machine>> {
+        BY_MADSIM_NODE
+            .try_with(|machines| machines.borrow().values().find_map(Weak::upgrade))
+            .ok()?
     }
 
     /// The process whose code is running.
@@ -144,7 +176,7 @@ impl Machine {
     /// Ends the process if a panic was caught in `work`, unless the test allows that. tokio's own
     /// `unhandled_panic` would drop the other tasks before [`Resources::exit`] can order that.
     pub fn check_panics<T>(&self, work: impl FnOnce() -> T) -> T {
-        if self.is_server && self.environment.allows_task_panics {
+        if self.server.is_some() && self.environment.allows_task_panics {
             let (result, locations) = seed::internal::locate_caught_panics(work);
             for location in locations {
                 let text = format!("`allow_task_panics` ignores a panic at {location}");
@@ -163,6 +195,19 @@ impl Machine {
                 machines.insert(node, Arc::downgrade(self));
             }
         });
+    }
+
+    /// Gives the hint for a certificate that the process has rejected, unless this is inside a call of
+    /// the simulator, whose logs are not about certificates.
+    pub fn suspect_certificate(&self) {
+        if let Some(now) = self.clocks.read(StdClock::Realtime) {
+            self.host.note(host::NoteKind::Hint, &certificate_hint(Wall(nanos(now))));
+        }
+    }
+
+    pub fn note_contact(&self, contact: Contact) {
+        let mut best = self.contact.lock();
+        *best = contact.max(*best);
     }
 
     pub fn backend(&self) -> &Arc<dyn Backend> {

@@ -1,6 +1,10 @@
 //! TCP, UDP and name lookup on the simulated network.
 //!
-//! Not modelled: Unix sockets, broadcast, multicast, ICMP errors, and IPv6 apart from `::` and `::1`.
+//! The sockets of the real tokio reach the same network, through the functions of libc. The types here
+//! differ from them in that they look up names without a thread, and work in madsim's tasks too.
+//! `into_std` and `from_std` convert between the two.
+//!
+//! Not modelled: Unix sockets that have a path, broadcast, multicast, ICMP errors, and IPv6 apart from `::` and `::1`.
 
 #![expect(missing_docs, reason = "tokio documents these items")]
 
@@ -14,19 +18,13 @@ macro_rules! ignored_options {
     )*};
 }
 
-/// Defines `from_std`, so that code compiles that calls it only in production.
-macro_rules! from_std {
-    ($socket:ty) => {
-        /// Fails the test, because the socket is real.
-        pub fn from_std(_: $socket) -> std::io::Result<Self> {
-            Err(crate::net::request::unsupported("a socket of `std::net`"))
-        }
-    };
-}
-
 mod address;
+mod conversion;
+pub(crate) mod descriptor;
+mod pair;
 mod port;
 mod request;
+pub(crate) mod socket;
 pub mod tcp;
 mod udp;
 

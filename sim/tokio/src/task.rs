@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, Location, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use harness::mode::USE_PROCESSES;
 use tokio::runtime::Handle;
 pub use tokio::task::*;
 
@@ -62,8 +63,8 @@ pub fn block_in_place<F: FnOnce() -> R, R>(work: F) -> R {
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         if text.is_some_and(|text| text.contains("from within a runtime")) {
             seed::internal::report_escape(format!(
-                "waiting for async code in `block_in_place` ({caller}) is not supported in \
-                 Wavetank; use `.await`, or test the program with `wavetank::Storm`"
+                "waiting for async code in `block_in_place` ({caller}) is not supported in one \
+                 process; use `.await`, or {USE_PROCESSES}"
             ));
         }
         resume_unwind(panic)

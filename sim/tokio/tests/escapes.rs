@@ -34,16 +34,16 @@ fn real_files_can_be_read_unless_a_simulated_one_is_meant() {
 }
 
 #[test]
-fn real_sockets_threads_and_processes_are_errors() {
-    assert_fails(on_host(|| async { _ = std::net::UdpSocket::bind("127.0.0.1:0") }), &["socket"]);
-    let of_dependency = || async { _ = tokio::net::TcpListener::bind("127.0.0.1:0").await };
-    assert_fails(on_host(of_dependency), &["socket", "glue"]);
-    assert_fails(on_host(|| async { _ = std::process::Command::new("true").status() }), &["Storm"]);
+fn blocking_calls_threads_and_processes_are_errors() {
+    let blocks = || async { _ = std::net::TcpStream::connect("10.0.0.1:7") };
+    assert_fails(on_host(blocks), &["blocking the thread on a socket", "`tokio::net`"]);
+    let starts = || async { _ = std::process::Command::new("true").status() };
+    assert_fails(on_host(starts), &["starting \"true\"", "feature `sim`"]);
     let sleep = on_host(|| async { std::thread::sleep(crate::support::ms(1)) });
     assert_fails(sleep, &["tokio::time::sleep", "MADSIM_TEST_SEED=0"]);
     let thread =
         on_host(|| async { drop(tokio::spawn(async { drop(std::thread::spawn(|| {})) })) });
-    assert_fails(thread.allow_task_panics(), &["thread"]);
+    assert_fails(thread.allow_task_panics(), &["starting a thread", "feature `sim`"]);
 }
 
 #[test]
@@ -98,4 +98,41 @@ fn valid_code_that_cannot_be_simulated_is_an_error_and_not_a_panic() {
     assert_fails(on_host(|| async { tokio::task::block_in_place(|| {}) }), &expected);
     let waits = || async { std::thread::park_timeout(crate::support::ms(1)) };
     assert_fails(on_host(waits), &["blocking a thread with a timeout"]);
+}
+
+#[test]
+fn syscalls_that_bypass_libc_are_errors() {
+    use rustix::fs::{Mode, OFlags, mkdir, open};
+
+    let expected = ["n1:", "escape-", "on the real disk"];
+    assert_fails(on_host(|| async { _ = mkdir(real_path(), Mode::RWXU) }), &expected);
+    let creates = || async { _ = open(real_path(), OFlags::CREATE, Mode::RWXU) };
+    assert_fails(on_host(creates), &expected);
+    assert!(!real_path().exists());
+    let opens_socket = || async {
+        _ = rustix::net::socket(
+            rustix::net::AddressFamily::INET,
+            rustix::net::SocketType::DGRAM,
+            None,
+        )
+    };
+    assert_fails(on_host(opens_socket), &["socket without libc"]);
+    let harmless = || async {
+        open("/dev/null", OFlags::WRONLY, Mode::empty()).unwrap();
+        open("Cargo.toml", OFlags::RDONLY, Mode::empty()).unwrap();
+    };
+    on_host(harmless).seeds(0..1).run();
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn thread_of_the_blocking_pool_is_refused_with_its_cause() {
+    let looks_up = || async { _ = tokio::net::TcpStream::connect("server:7").await };
+    assert_fails(on_host(looks_up), &["DNS look-up", "an IP address", "feature `sim`"]);
+    assert_fails(
+        on_host(|| async { _ = tokio::fs::read("a").await }),
+        &["`tokio::fs` of the real"],
+    );
+    let blocks = || async { _ = tokio::task::spawn_blocking(|| ()).await };
+    assert_fails(on_host(blocks), &["`spawn_blocking` of the real"]);
 }

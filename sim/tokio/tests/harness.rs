@@ -76,7 +76,9 @@ fn fixture_with_madsim_files() {
 #[ignore = "a fixture"]
 fn fixture_weak() {
     let sim = || server(Bug::None).seeds(0..2);
-    sim().client(|_| async { Ok(()) }).run();
+    sim()
+        .client(|_| async { Ok(drop(wavetank_tokio::net::TcpStream::connect("n1:7000").await?)) })
+        .run();
     sim()
         .client(|mut it| {
             it.run = 0;
@@ -112,6 +114,7 @@ fn fixture_lenient() {
     server(Bug::None).script(|_| async { Ok(()) }).with_default_faults().seeds(0..20).run();
     thread_local!(static HAS_COMPLAINED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
     let complains_once = |it: Client| async move {
+        wavetank_tokio::time::sleep(ms(1)).await;
         if it.after && !HAS_COMPLAINED.replace(true) { Err("went back".into()) } else { Ok(()) }
     };
     server(Bug::None).client(complains_once).without_default_faults().seeds(0..2).run();

@@ -83,3 +83,28 @@ fn added_fault_that_cannot_apply_does_not_count() {
     let loss = Fault::new("link_lossy").set("others", "all");
     assert_fails(sim.fault(loss), &["`link_lossy` fired in no seed"]);
 }
+
+/// Sleeps on madsim's timers, and measures them with the standard clock.
+async fn time_sleeps() {
+    loop {
+        let start = std::time::Instant::now();
+        sleep(ms(100)).await;
+        assert!((ms(100)..ms(102)).contains(&start.elapsed()), "{:?}", start.elapsed());
+    }
+}
+
+#[test]
+fn madsim_timers_agree_with_the_standard_clock_and_miss_clock_faults() {
+    let in_main = || Sim::new().host("server", |_| time_sleeps());
+    let in_task =
+        || Sim::new().host("server", |_| async { madsim::task::spawn(time_sleeps()).await });
+    let drift = || Fault::new("clock_drift").on("server").set("by", "40%");
+    for sim in [in_main as fn() -> Sim, in_task] {
+        let waits =
+            || sim().seeds(0..5).script(|_| async { Ok(tokio::time::sleep(ms(6_000)).await) });
+        waits().run();
+        assert_fails(waits().fault(drift()), &["`clock_drift` fired in no seed"]);
+        let scripted = sim().script(move |cluster| async move { Ok(cluster.fault(drift())) });
+        assert_fails(scripted, &["a script's clock fault has missed"]);
+    }
+}

@@ -24,7 +24,6 @@ macro_rules! define_observations {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
             let address = listener.local_addr()?;
             see("second bind", TcpListener::bind(address).await.map(|_| 0));
-            see("no port", TcpStream::connect("localhost").await.map(|_| 0));
             assert!(timeout(ms(5), listener.accept()).await.is_err());
             let pair = async || {
                 let client = TcpStream::connect(address).await?;
@@ -118,6 +117,8 @@ fn sockets_behave_like_real_ones() {
     let expected: &'static [String] = really(observe_real()).unwrap().leak();
     with_echo(move |_| async move {
         assert_eq!(observe_simulated().await?, expected);
+        // These are the real tokio's sockets, on the functions of libc.
+        assert_eq!(observe_real().await?, expected);
         Ok(())
     })
     .run();
@@ -144,6 +145,8 @@ fn large_write_waits_for_the_window_and_arrives_whole() {
 fn names_resolve_to_the_addresses_of_hosts() {
     with_echo(|_| async {
         assert_eq!(lookup_host("server:7").await?.collect::<Vec<_>>(), ["10.0.0.1:7".parse()?]);
+        let error = TcpStream::connect("localhost").await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidInput);
         assert!(lookup_host("n2:7").await.is_err());
         let error = TcpStream::connect("10.0.0.2:7").await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::HostUnreachable);
@@ -200,8 +203,7 @@ fn connect_that_is_cancelled_late_closes_its_connection() {
 
 #[test]
 fn default_faults_delay_datagrams_to_clients() {
-    thread_local!(static START: std::time::Instant = std::time::Instant::now());
-    let now_ms = || START.with(|start| start.elapsed().as_millis());
+    let now_ms = || wavetank_tokio::sim::true_time().as_millis();
     let serve = move |_| async move {
         let socket = UdpSocket::bind("0.0.0.0:7").await.unwrap();
         while let Ok((_, from)) = socket.recv_from(&mut [0]).await {

@@ -34,25 +34,6 @@ fn timers_of_dependencies_fire_on_time() {
 }
 
 #[test]
-fn clock_faults_change_tokio_time_and_not_std_time() {
-    for (direction, expected_ms) in [("fast", 1_000 + 6_000), ("slow", 1_000 + 18_000)] {
-        let main = |_| async {
-            let start = std::time::Instant::now();
-            sleep(ms(10_000)).await;
-            COUNT.set(start.elapsed().as_millis() as u64);
-        };
-        let sim = Sim::new().host("server", main).script(move |cluster| async move {
-            let drift = Fault::new("clock_drift").set("by", "50%").set("direction", direction);
-            cluster.fault(drift.on("server"));
-            sleep(ms(20_000)).await;
-            assert!(COUNT.get().abs_diff(expected_ms) < 50, "{}", COUNT.get());
-            Ok(())
-        });
-        sim.run();
-    }
-}
-
-#[test]
 fn task_is_woken_from_another_host_while_a_timer_is_pending() {
     thread_local!(static NOTIFY: Arc<Notify> = Arc::default());
     let main = |_| async {

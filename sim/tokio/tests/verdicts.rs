@@ -92,13 +92,13 @@ fn invalid_tests_name_their_mistake() {
     assert_fails(valid().fault(Fault::crash().set("chance", "it's \"x")), &[".chance: `it's \"x`"]);
     assert_fails(valid().fault(Fault::new("crsh")), &["crash"]);
     assert_fails(valid().set("check.never_printed", "stored"), &["cannot see"]);
-    let step = || Fault::new("clock_step").on("server");
-    assert_fails(valid().fault(step()), &["`clock_step` cannot apply"]);
+    let holds = || Fault::new("thread_holds").on("server");
+    assert_fails(valid().fault(holds()), &["`thread_holds` cannot apply", "feature `sim`"]);
     let scripted = server(Bug::None).script(move |cluster| async move {
-        cluster.fault(step());
+        cluster.fault(holds());
         Ok(())
     });
-    assert_fails(scripted, &["`clock_step` cannot apply"]);
+    assert_fails(scripted, &["`thread_holds` cannot apply"]);
     let late = Fault::crash().at(ms(60_000));
     assert_fails(
         valid().fault(Fault::pause()).fault(late).seeds(0..2),
@@ -114,7 +114,7 @@ fn state_that_outlives_a_run_is_reported() {
         sleep(ms(RUNS.fetch_add(1, Ordering::Relaxed))).await;
         Ok(())
     });
-    assert_fails(sim, &["not deterministic", "static", "one run", "another"]);
+    assert_fails(sim, &["not deterministic", "static", "feature `sim`", "one run", "another"]);
 }
 
 #[test]

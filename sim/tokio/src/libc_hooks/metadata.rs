@@ -8,6 +8,7 @@ use std::path::Path;
 
 use filesystem::{FileType, InodeNumber, PAGE_BYTES, SECTOR_BYTES};
 
+use super::caller::caller;
 use crate::machine::disk::{Disk, LastLink};
 
 thread_local! {
@@ -29,7 +30,7 @@ pub(super) fn simulated_statx(
     flags: c_int,
 ) -> Option<std::io::Result<libc::statx>> {
     PREPARED.take().map(Ok).or_else(|| {
-        let machine = super::caller().filter(|_| at == libc::AT_FDCWD)?;
+        let machine = caller().filter(|_| at == libc::AT_FDCWD)?;
         let disk = machine.mounted_disk()?;
         let last = LastLink::keep_if(flags & libc::AT_SYMLINK_NOFOLLOW != 0);
         let is_simulated = path.is_relative() || disk.resolve(path, last, false).is_ok();
@@ -38,7 +39,7 @@ pub(super) fn simulated_statx(
 }
 
 pub(super) fn simulated_realpath(path: &Path) -> Option<std::io::Result<OsString>> {
-    let machine = super::caller()?;
+    let machine = caller()?;
     let disk = machine.mounted_disk()?;
     let is_simulated = path.is_relative() || disk.resolve(path, LastLink::Follow, false).is_ok();
     is_simulated.then(|| Ok(disk.canonicalize(path)?.into()))

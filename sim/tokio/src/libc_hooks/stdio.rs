@@ -4,6 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::io::Write;
 
+use host::internal::certificates::rejects_certificate;
+
+use super::caller::caller;
 use crate::machine::Machine;
 
 const TAIL_BYTES: usize = 1_024;
@@ -39,7 +42,21 @@ pub(super) fn on_write(fd: c_int, data: &[u8]) -> bool {
             tail[TAIL_BYTES - data.len()..].copy_from_slice(data);
         });
     }
-    MODE.get() == Mode::Discarded || Machine::entered().map(|it| it.output.push(data)).is_some()
+    if str::from_utf8(data).is_ok_and(rejects_certificate) {
+        Machine::entered().inspect(|machine| machine.suspect_certificate());
+    }
+    if MODE.get() == Mode::Discarded {
+        return true;
+    }
+    if let Some(machine) = Machine::entered() {
+        machine.output.push(data);
+        return true;
+    }
+    // No turn ends after a madsim task. The nodes that a test has created even have no process.
+    let Some(machine) = caller().or_else(Machine::any) else { return false };
+    machine.output.push(data);
+    machine.output.report_lines(&machine.host);
+    true
 }
 
 /// Prints what was withheld of the reason for an abort, such as a stack overflow.

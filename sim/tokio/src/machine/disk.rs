@@ -4,7 +4,6 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::MutexGuard;
-use std::time::UNIX_EPOCH;
 
 use filesystem::device::{Device, SharedFileSystem};
 pub(crate) use filesystem::resolution::LastLink;
@@ -14,6 +13,7 @@ use filesystem::{
 };
 use host::Host;
 use rustix::io::Errno;
+use seed::internal::{StdClock, StdClocks};
 
 pub(crate) const WORKING_DIRECTORY: &str = "/data";
 /// The directories of a new disk.
@@ -31,12 +31,15 @@ pub(crate) struct Place {
 pub(crate) struct Disk {
     pub device: Box<dyn Device>,
     files: SharedFileSystem,
+    clocks: StdClocks,
 }
 
 impl Disk {
     /// Mounts the host's disk, and formats it if it is new.
     pub fn mount(host: &Host, model: CrashModel) -> Disk {
         let device: Box<dyn Device> = host.service().expect("a simulated host has a disk");
+        let clocks = StdClocks::of_host(host.name());
+        let now = || file_time(clocks);
         let files = device.mount().unwrap_or_else(|| {
             let mut tree = Tree::new(now());
             for path in DIRECTORIES {
@@ -44,7 +47,7 @@ impl Disk {
             }
             device.format(tree, model)
         });
-        Disk { device, files }
+        Disk { device, files, clocks }
     }
 
     /// Borrows the file system. Changes that a power loss can undo go through [`Disk::change`].
@@ -57,9 +60,10 @@ impl Disk {
         &self,
         change: impl FnOnce(&mut FileSystem, Timestamp) -> Result<T, Errno>,
     ) -> io::Result<T> {
+        let now = file_time(self.clocks);
         let mut files = self.files();
         let first = files.next_operation();
-        let result = change(&mut files, now());
+        let result = change(&mut files, now);
         let needs_commit = files.next_operation() > first
             && files.persistence().is_some_and(|pending| pending.has_pending_metadata());
         drop(files);
@@ -136,8 +140,8 @@ impl Disk {
 }
 
 /// File times come from the clock of `SystemTime`, with which a program compares them.
-fn now() -> Timestamp {
-    UNIX_EPOCH.elapsed().unwrap_or_default().into()
+fn file_time(clocks: StdClocks) -> Timestamp {
+    clocks.read(StdClock::Realtime).unwrap_or_default().into()
 }
 
 struct Names<'a>(&'a Tree);

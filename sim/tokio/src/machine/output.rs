@@ -2,10 +2,8 @@
 //! seed. So only the run that is shown to the user records it, and no digest of that run is compared.
 
 use events::ProgramEvent;
+use harness::mode::RecordOutput;
 use host::{Host, Mutex};
-
-/// The attachment of a run whose output is recorded.
-pub(crate) struct RecordOutput;
 
 /// The output that has not been reported. `None` if the run does not record it.
 pub(crate) struct Output(Option<Mutex<Vec<u8>>>);

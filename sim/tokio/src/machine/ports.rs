@@ -20,14 +20,12 @@ pub(crate) enum Protocol {
 pub(crate) struct Ports {
     bound: BTreeMap<(Protocol, u16), Vec<IpAddr>>,
     next_ephemeral: u16,
-    /// The number of sockets that have begun to listen on a port of the program's choice.
-    pub service_count: usize,
 }
 
 impl Ports {
     pub fn new(rng: &mut Rng) -> Ports {
         let next_ephemeral = EPHEMERAL.start() + rng.below(EPHEMERAL.len() as u64) as u16;
-        Ports { bound: BTreeMap::new(), next_ephemeral, service_count: 0 }
+        Ports { bound: BTreeMap::new(), next_ephemeral }
     }
 
     /// Takes the port of `address`, or any free one if that is 0.

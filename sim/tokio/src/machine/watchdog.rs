@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 
+use harness::mode::USE_PROCESSES;
+use harness::names::HostNames;
 use host::Mutex;
 use seed::internal::MadsimHeartbeat;
-
-use super::names::HostNames;
 
 /// The seconds of real time for which code may run without yielding.
 const HANG_SECONDS: u32 = 30;
@@ -51,8 +51,8 @@ impl RunThread {
             format!(
                 "{run}: {culprit} has not yielded for {HANG_SECONDS} s of real time. Look for a \
                  loop without `.await`, or a `std::sync` lock that is held across one. A \
-                 `spawn_blocking` that waits for a task is valid, but not supported: test such code \
-                 with `wavetank::Storm`. To see the place, run the same test in a debugger and \
+                 `spawn_blocking` that waits for a task is valid, but needs a thread: \
+                 {USE_PROCESSES}. To see the place, run the same test in a debugger and \
                  interrupt the thread `{run}`."
             )
         })

@@ -3,8 +3,9 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
+use harness::names::ip_of;
+
 use crate::machine::Machine;
-use crate::machine::names::ip_of;
 
 pub trait ToSocketAddrs {
     #[doc(hidden)]

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use events::ProgramEvent;
+use harness::names::ip_of;
 use host::backend::{ConnId, ListenerId, Op, OpOutput};
 use host::{Addr, Mutex};
 use rustix::io::Errno;
 
 use super::request::Request;
 use crate::machine::Machine;
-use crate::machine::names::ip_of;
 use crate::machine::ports::Protocol;
 use crate::machine::resource::Resource;
 
 /// A port that is taken until this is dropped.
-pub(super) struct BoundPort {
+pub(crate) struct BoundPort {
     pub machine: Arc<Machine>,
     pub address: SocketAddr,
     protocol: Protocol,
@@ -30,7 +30,7 @@ fn is_local(ip: IpAddr) -> bool {
 }
 
 /// The address from which `machine` reaches `destination`.
-pub(super) fn source_ip(machine: &Machine, destination: IpAddr) -> IpAddr {
+pub(crate) fn source_ip(machine: &Machine, destination: IpAddr) -> IpAddr {
     if is_local(destination) { Ipv4Addr::LOCALHOST.into() } else { machine.ip.into() }
 }
 
@@ -75,7 +75,7 @@ impl BoundPort {
             return Err(Errno::NETDOWN.into());
         };
         if !self.is_ephemeral {
-            self.machine.ports.lock().service_count += 1;
+            self.machine.server.iter().for_each(|server| server.count_port());
             host.emit(ProgramEvent::Listens { address: self.address.to_string(), only_here });
         }
         let resources = self.machine.resources.clone();
@@ -90,7 +90,7 @@ impl Drop for BoundPort {
 }
 
 /// A port that accepts connections.
-pub(super) struct ListeningPort {
+pub(crate) struct ListeningPort {
     pub port: BoundPort,
     id: ListenerId,
     accept: Mutex<Request>,

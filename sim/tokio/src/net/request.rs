@@ -9,8 +9,10 @@ use host::Mutex;
 use host::backend::{Backend, CloseMode, OpOutput, Ticket};
 use rustix::io::Errno;
 
+use crate::machine::refusal;
+
 /// At most one request in flight.
-pub(super) struct Request {
+pub(crate) struct Request {
     backend: Arc<dyn Backend>,
     pub ticket: Option<Ticket>,
 }
@@ -52,7 +54,7 @@ impl Drop for Request {
 }
 
 /// The tasks that wait for one direction of a socket. A request itself remembers only one waker.
-pub(super) struct Waiters {
+pub(crate) struct Waiters {
     list: Arc<WakerList>,
     waker: Waker,
 }
@@ -93,23 +95,40 @@ impl Waiters {
         let budget = ready!(tokio::task::coop::poll_proceed(cx));
         let result = attempt();
         if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-            let mut wakers = self.list.0.lock();
-            if !wakers.iter().any(|waker| waker.will_wake(cx.waker())) {
-                wakers.push(cx.waker().clone());
-            }
+            self.add(cx.waker());
             return Poll::Pending;
         }
         budget.made_progress();
         Poll::Ready(result)
     }
+
+    /// Whether an attempt has not blocked. Otherwise `waker` waits.
+    pub fn is_ready<T>(&self, waker: &Waker, attempt: io::Result<T>) -> bool {
+        let would_block = attempt.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        if would_block {
+            self.add(waker);
+        }
+        !would_block
+    }
+
+    pub fn add(&self, waker: &Waker) {
+        let mut wakers = self.list.0.lock();
+        if !wakers.iter().any(|other| other.will_wake(waker)) {
+            wakers.push(waker.clone());
+        }
+    }
+
+    pub fn wake_all(&self) {
+        self.waker.wake_by_ref();
+    }
 }
 
-pub(super) fn would_block<T>() -> io::Result<T> {
-    Err(ErrorKind::WouldBlock.into())
+pub(crate) fn would_block<T>() -> io::Result<T> {
+    Err(Errno::AGAIN.into())
 }
 
 /// Ends the run with an error, so that the code under test is not blamed for what the model lacks.
-pub(super) fn unsupported(feature: &str) -> io::Error {
-    seed::internal::report_escape(format!("{feature} is not supported on the simulated network"));
-    ErrorKind::Unsupported.into()
+pub(crate) fn unsupported(feature: &str) -> io::Error {
+    refusal::report(&format!("{feature} is not supported in one process"), None);
+    Errno::OPNOTSUPP.into()
 }

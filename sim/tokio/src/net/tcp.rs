@@ -1,6 +1,6 @@
 //! The halves of a TCP stream.
 
-mod connection;
+pub(super) mod connection;
 pub(super) mod listener;
 pub(super) mod socket;
 pub(super) mod stream;

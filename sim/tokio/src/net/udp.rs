@@ -5,9 +5,12 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, Bytes};
+use harness::mode::Contact;
 use host::Mutex;
 use host::backend::{CloseMode, ConnId, OpOutput};
 use rustix::io::Errno;
@@ -24,8 +27,14 @@ use crate::machine::resource::Resource;
 const PAYLOAD_BYTES_MAX: usize = 65_507;
 
 pub struct UdpSocket {
+    pub(crate) shared: Arc<Endpoint>,
+    /// The descriptor, once the program has asked for it.
+    pub(crate) fd: OnceLock<OwnedFd>,
+}
+
+pub(crate) struct Endpoint {
     listening: Resource<ListeningPort>,
-    waiters: Waiters,
+    pub waiters: Waiters,
     state: Mutex<State>,
 }
 
@@ -51,26 +60,35 @@ fn decode(mut datagram: Bytes) -> Option<(SocketAddr, Bytes)> {
 
 impl UdpSocket {
     pub async fn bind<A: ToSocketAddrs>(addresses: A) -> io::Result<UdpSocket> {
-        let listening =
-            try_each(addresses, |address| BoundPort::bind(Protocol::Udp, address))?.listen()?;
-        Ok(UdpSocket { listening, waiters: Waiters::default(), state: Mutex::default() })
+        try_each(addresses, UdpSocket::bind_to)
+    }
+
+    pub(crate) fn bind_to(address: SocketAddr) -> io::Result<UdpSocket> {
+        let listening = BoundPort::bind(Protocol::Udp, address)?.listen()?;
+        let endpoint = Endpoint { listening, waiters: Waiters::default(), state: Mutex::default() };
+        Ok(UdpSocket { shared: Arc::new(endpoint), fd: OnceLock::new() })
     }
 
     pub async fn connect<A: ToSocketAddrs>(&self, addresses: A) -> io::Result<()> {
-        self.state.lock().peer = Some(try_each(addresses, Ok)?);
-        Ok(())
+        try_each(addresses, Ok).map(|peer| self.connect_to(peer))
+    }
+
+    pub(crate) fn connect_to(&self, peer: SocketAddr) {
+        self.shared.state.lock().peer = Some(peer);
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.peer_addr().map_or(self.listening.port.address, |peer| self.source_for(peer)))
+        Ok(self
+            .peer_addr()
+            .map_or(self.shared.listening.port.address, |peer| self.source_for(peer)))
     }
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.state.lock().peer.ok_or(Errno::NOTCONN)?)
+        Ok(self.shared.state.lock().peer.ok_or(Errno::NOTCONN)?)
     }
 
     fn source_for(&self, to: SocketAddr) -> SocketAddr {
-        let BoundPort { machine, address, .. } = &self.listening.port;
+        let BoundPort { machine, address, .. } = &self.shared.listening.port;
         if address.ip().is_unspecified() {
             return SocketAddr::new(source_ip(machine, to.ip()), address.port());
         }
@@ -78,7 +96,7 @@ impl UdpSocket {
     }
 
     pub fn try_send_to(&self, payload: &[u8], to: SocketAddr) -> io::Result<usize> {
-        let port = &self.listening.port;
+        let port = &self.shared.listening.port;
         if payload.len() > PAYLOAD_BYTES_MAX {
             return Err(Errno::MSGSIZE.into());
         }
@@ -86,6 +104,7 @@ impl UdpSocket {
             return Err(Errno::INVAL.into());
         }
         if let Some(route) = port.route(to).filter(|_| !port.machine.resources.is_exiting()) {
+            port.machine.note_contact(Contact::Reached);
             let datagram = encode(self.source_for(to), payload);
             port.machine.backend().send_datagram(&route, IO_CLASS, datagram.into());
         }
@@ -102,11 +121,11 @@ impl UdpSocket {
         payload: &[u8],
         to: SocketAddr,
     ) -> Poll<io::Result<usize>> {
-        self.waiters.poll_io(cx, || self.try_send_to(payload, to))
+        self.shared.waiters.poll_io(cx, || self.try_send_to(payload, to))
     }
 
     pub fn poll_send(&self, cx: &mut Context<'_>, payload: &[u8]) -> Poll<io::Result<usize>> {
-        self.waiters.poll_io(cx, || self.try_send(payload))
+        self.shared.waiters.poll_io(cx, || self.try_send(payload))
     }
 
     pub async fn send_to<A: ToSocketAddrs>(&self, payload: &[u8], to: A) -> io::Result<usize> {
@@ -119,15 +138,18 @@ impl UdpSocket {
     }
 
     pub async fn writable(&self) -> io::Result<()> {
-        poll_fn(|cx| self.waiters.poll_io(cx, || Ok(()))).await
+        poll_fn(|cx| self.shared.waiters.poll_io(cx, || Ok(()))).await
     }
 
     /// Copies as much of the next datagram as fits.
-    fn try_peek_buf_from(&self, buffer: &mut impl BufMut) -> io::Result<(usize, SocketAddr)> {
-        let State { peer, links, received } = &mut *self.state.lock();
-        let cx = &mut self.waiters.context();
-        while let Some((id, _)) = self.listening.try_accept(cx) {
-            links.push((id, Request::new(self.listening.port.machine.backend())));
+    pub(crate) fn try_peek_buf_from(
+        &self,
+        buffer: &mut impl BufMut,
+    ) -> io::Result<(usize, SocketAddr)> {
+        let State { peer, links, received } = &mut *self.shared.state.lock();
+        let cx = &mut self.shared.waiters.context();
+        while let Some((id, _)) = self.shared.listening.try_accept(cx) {
+            links.push((id, Request::new(self.shared.listening.port.machine.backend())));
         }
         links.retain_mut(|(id, request)| {
             while let Poll::Ready(result) = request.poll(cx, |it| it.submit_recv(*id)) {
@@ -144,7 +166,8 @@ impl UdpSocket {
     }
 
     pub fn try_recv_buf_from<B: BufMut>(&self, buffer: &mut B) -> io::Result<(usize, SocketAddr)> {
-        self.try_peek_buf_from(buffer).inspect(|_| _ = self.state.lock().received.pop_front())
+        self.try_peek_buf_from(buffer)
+            .inspect(|_| _ = self.shared.state.lock().received.pop_front())
     }
 
     pub fn try_recv_from(&self, mut buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
@@ -160,7 +183,7 @@ impl UdpSocket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<SocketAddr>> {
-        self.waiters.poll_io(cx, || Ok(self.try_recv_buf_from(buffer)?.1))
+        self.shared.waiters.poll_io(cx, || Ok(self.try_recv_buf_from(buffer)?.1))
     }
 
     pub fn poll_recv(
@@ -175,7 +198,7 @@ impl UdpSocket {
         &self,
         buffer: &mut B,
     ) -> io::Result<(usize, SocketAddr)> {
-        poll_fn(|cx| self.waiters.poll_io(cx, || self.try_recv_buf_from(buffer))).await
+        poll_fn(|cx| self.shared.waiters.poll_io(cx, || self.try_recv_buf_from(buffer))).await
     }
 
     pub async fn recv_buf<B: BufMut>(&self, buffer: &mut B) -> io::Result<usize> {
@@ -191,7 +214,7 @@ impl UdpSocket {
     }
 
     pub async fn peek_from(&self, mut buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        poll_fn(|cx| self.waiters.poll_io(cx, || self.try_peek_buf_from(&mut buffer))).await
+        poll_fn(|cx| self.shared.waiters.poll_io(cx, || self.try_peek_buf_from(&mut buffer))).await
     }
 
     pub async fn readable(&self) -> io::Result<()> {
@@ -206,11 +229,10 @@ impl UdpSocket {
         if is_enabled { Err(unsupported("UDP broadcast")) } else { Ok(()) }
     }
 
-    from_std!(std::net::UdpSocket);
     ignored_options!(set_ttl: u32);
 }
 
-impl Drop for UdpSocket {
+impl Drop for Endpoint {
     fn drop(&mut self) {
         for (id, _) in self.state.lock().links.drain(..) {
             self.listening.port.machine.backend().close(id, CloseMode::Reader);
@@ -220,6 +242,6 @@ impl Drop for UdpSocket {
 
 impl std::fmt::Debug for UdpSocket {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("UdpSocket").field(&self.listening.port.address).finish()
+        formatter.debug_tuple("UdpSocket").field(&self.shared.listening.port.address).finish()
     }
 }

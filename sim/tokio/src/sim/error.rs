@@ -2,14 +2,9 @@
 
 use std::fmt::{self, Debug, Display};
 use std::panic::Location;
-use std::pin::Pin;
-use std::sync::Arc;
 
 /// The result of a client or a script.
 pub type Result<T = ()> = std::result::Result<T, Error>;
-
-/// An async function of the test.
-pub(super) type UserFn<A> = Arc<dyn Fn(A) -> Pin<Box<dyn Future<Output = Result>>> + Send + Sync>;
 
 /// The message of any error, with the place of the `?` that has returned it.
 pub struct Error(pub(super) String);
@@ -25,11 +20,6 @@ impl Debug for Error {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.0)
     }
-}
-
-/// Whether the error quotes `ECONNREFUSED`. Only its message is known, so this is good only for advice.
-pub(super) fn is_refusal(result: &Result) -> bool {
-    result.as_ref().is_err_and(|error| error.0.contains("Connection refused"))
 }
 
 /// What the `main` of a host may return: `()`, or any `Result`.

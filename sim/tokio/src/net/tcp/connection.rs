@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use events::{ReplyMonitor, ServerProblem};
+use harness::mode::Contact;
 use host::Mutex;
 use host::backend::{Backend, CloseMode, ConnId, OpOutput};
 use host::tcp::{Keepalive, TcpSetting};
@@ -24,16 +25,24 @@ use crate::net::IO_CLASS;
 use crate::net::port::BoundPort;
 use crate::net::request::{Request, Waiters, would_block};
 
-/// The socket options. Only `linger` and `keepalive` have an effect.
+/// How much `FIONREAD` takes from the network.
+const READ_AHEAD_BYTES: usize = 65_536;
+
+/// The socket options. `nodelay` has no effect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Options {
+pub(crate) struct Options {
     pub nodelay: bool,
     pub reuseport: bool,
     pub keepalive: bool,
+    /// `TCP_KEEPIDLE`, `TCP_KEEPINTVL` and `TCP_KEEPCNT`, unless they have Linux's defaults.
+    pub keepalive_idle: Option<Duration>,
+    pub keepalive_interval: Option<Duration>,
+    pub keepalive_count: Option<u32>,
+    pub user_timeout: Option<Duration>,
     pub linger: Option<Duration>,
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub local: SocketAddr,
     pub peer: SocketAddr,
     pub options: Mutex<Options>,
@@ -79,10 +88,6 @@ impl Connection {
     ) -> Connection {
         let backend = machine.backend();
         backend.set_tcp(id, TcpSetting::GracefulOnKill(true));
-        if options.keepalive {
-            let defaults = Keepalive::new(Duration::from_secs(7_200), Duration::from_secs(75), 9);
-            backend.set_tcp(id, TcpSetting::Keepalive(Some(defaults)));
-        }
         let state = State {
             receive: Request::new(backend),
             received: VecDeque::new(),
@@ -93,7 +98,7 @@ impl Connection {
             has_failed: false,
             unreported_error: None,
         };
-        Connection {
+        let connection = Connection {
             local,
             peer,
             options: Mutex::new(options),
@@ -105,7 +110,25 @@ impl Connection {
             state: Mutex::new(state),
             replies: machine.replies.clone(),
             own_port: None,
+        };
+        if options.keepalive || options.user_timeout.is_some() {
+            connection.apply_timeouts();
         }
+        machine.note_contact(Contact::Reached);
+        connection
+    }
+
+    /// Passes the options that end a silent connection to the network.
+    pub fn apply_timeouts(&self) {
+        let options = *self.options.lock();
+        let keepalive = Keepalive::new(
+            options.keepalive_idle.unwrap_or(Duration::from_secs(7_200)),
+            options.keepalive_interval.unwrap_or(Duration::from_secs(75)),
+            options.keepalive_count.unwrap_or(9),
+        );
+        self.backend
+            .set_tcp(self.id, TcpSetting::Keepalive(options.keepalive.then_some(keepalive)));
+        self.backend.set_tcp(self.id, TcpSetting::UserTimeout(options.user_timeout));
     }
 
     /// Takes what has arrived, until more than `wanted` bytes are buffered. The rest keeps the peer's
@@ -149,6 +172,17 @@ impl Connection {
     pub fn is_read_closed(&self) -> bool {
         let state = self.state.lock();
         state.has_fin || state.has_failed
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.state.lock().has_failed
+    }
+
+    /// The number of bytes that a read would return.
+    pub fn readable_bytes(&self) -> usize {
+        let state = &mut *self.state.lock();
+        _ = self.receive(state, READ_AHEAD_BYTES);
+        state.received_bytes
     }
 
     pub fn try_peek(&self, buffer: &mut impl BufMut) -> io::Result<usize> {

@@ -3,7 +3,11 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+
+use host::Mutex;
 
 use super::connection::{Connection, Options};
 use super::stream::TcpStream;
@@ -14,10 +18,44 @@ use crate::net::port::{BoundPort, ListeningPort, source_ip};
 use crate::net::request::{Waiters, would_block};
 
 pub struct TcpListener {
+    pub(crate) shared: Arc<Listener>,
+    /// The descriptor, once the program has asked for it.
+    pub(crate) fd: OnceLock<OwnedFd>,
+}
+
+pub(crate) struct Listener {
     listening: Resource<ListeningPort>,
     /// The options that accepted sockets inherit.
-    options: Options,
-    waiters: Waiters,
+    pub options: Mutex<Options>,
+    pub waiters: Waiters,
+    /// A connection that epoll has found, and that the program has not accepted yet.
+    next: Mutex<Option<TcpStream>>,
+}
+
+impl Listener {
+    /// Fails if an accept would block.
+    pub fn try_readable(&self) -> io::Result<()> {
+        let stream = self.try_accept()?;
+        *self.next.lock() = Some(stream);
+        Ok(())
+    }
+
+    pub fn try_accept(&self) -> io::Result<TcpStream> {
+        if let Some(stream) = self.next.lock().take() {
+            return Ok(stream);
+        }
+        let Some((id, host_ip)) = self.listening.try_accept(&mut self.waiters.context()) else {
+            return would_block();
+        };
+        let BoundPort { machine, address, .. } = &self.listening.port;
+        let peer_port = machine.backend().peer_port(id).unwrap_or_default();
+        // A peer on this host may have used the loopback interface.
+        let own_ip = machine.ports.lock().ip_of(Protocol::Tcp, peer_port);
+        let peer_ip = own_ip.filter(|_| host_ip == machine.ip).unwrap_or(host_ip.into());
+        let peer = SocketAddr::new(peer_ip, peer_port);
+        let local = SocketAddr::new(source_ip(machine, peer_ip), address.port());
+        Ok(TcpStream::new(machine, Connection::new(machine, id, local, peer, *self.options.lock())))
+    }
 }
 
 impl TcpListener {
@@ -27,7 +65,13 @@ impl TcpListener {
     }
 
     pub(super) fn listen(port: BoundPort, options: Options) -> io::Result<TcpListener> {
-        Ok(TcpListener { listening: port.listen()?, options, waiters: Waiters::default() })
+        let listener = Listener {
+            listening: port.listen()?,
+            options: Mutex::new(options),
+            waiters: Waiters::default(),
+            next: Mutex::default(),
+        };
+        Ok(TcpListener { shared: Arc::new(listener), fd: OnceLock::new() })
     }
 
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
@@ -35,32 +79,22 @@ impl TcpListener {
     }
 
     pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
-        self.waiters.poll_io(cx, || {
-            let Some((id, host_ip)) = self.listening.try_accept(&mut self.waiters.context()) else {
-                return would_block();
-            };
-            let BoundPort { machine, address, .. } = &self.listening.port;
-            let peer_port = machine.backend().peer_port(id).unwrap_or_default();
-            // A peer on this host may have used the loopback interface.
-            let own_ip = machine.ports.lock().ip_of(Protocol::Tcp, peer_port);
-            let peer_ip = own_ip.filter(|_| host_ip == machine.ip).unwrap_or(host_ip.into());
-            let peer = SocketAddr::new(peer_ip, peer_port);
-            let local = SocketAddr::new(source_ip(machine, peer_ip), address.port());
-            let connection = Connection::new(machine, id, local, peer, self.options);
-            Ok((TcpStream(machine.resources.add(connection)), peer))
+        let accepted = self.shared.waiters.poll_io(cx, || self.shared.try_accept());
+        accepted.map_ok(|stream| {
+            let peer = stream.shared.peer;
+            (stream, peer)
         })
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.listening.port.address)
+        Ok(self.shared.listening.port.address)
     }
 
-    from_std!(std::net::TcpListener);
     ignored_options!(set_ttl: u32);
 }
 
 impl std::fmt::Debug for TcpListener {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("TcpListener").field(&self.listening.port.address).finish()
+        formatter.debug_tuple("TcpListener").field(&self.shared.listening.port.address).finish()
     }
 }

@@ -17,7 +17,7 @@ pub struct TcpSocket {
     /// The address before `bind`.
     wildcard: SocketAddr,
     port: Mutex<Option<BoundPort>>,
-    options: Mutex<Options>,
+    pub(crate) options: Mutex<Options>,
 }
 
 impl TcpSocket {
@@ -29,7 +29,7 @@ impl TcpSocket {
         Ok(TcpSocket::new((Ipv6Addr::UNSPECIFIED, 0).into()))
     }
 
-    fn new(wildcard: SocketAddr) -> TcpSocket {
+    pub(crate) fn new(wildcard: SocketAddr) -> TcpSocket {
         TcpSocket { wildcard, port: Mutex::default(), options: Mutex::default() }
     }
 

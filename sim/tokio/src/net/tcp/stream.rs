@@ -3,12 +3,14 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BufMut;
+use harness::mode::Contact;
 use host::backend::OpOutput;
 use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
@@ -26,8 +28,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(127);
 /// The time after which Linux gives up on ARP.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Debug)]
-pub struct TcpStream(pub(super) Resource<Connection>);
+pub struct TcpStream {
+    pub(crate) shared: Arc<Resource<Connection>>,
+    /// The descriptor, once the program has asked for it.
+    pub(crate) fd: OnceLock<OwnedFd>,
+}
+
+impl std::fmt::Debug for TcpStream {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_tuple("TcpStream").field(&self.shared).finish()
+    }
+}
 
 #[derive(Debug)]
 pub struct ReadHalf<'a>(&'a TcpStream);
@@ -46,6 +57,10 @@ pub struct OwnedWriteHalf(Arc<TcpStream>, bool);
 pub struct ReuniteError(pub OwnedReadHalf, pub OwnedWriteHalf);
 
 impl TcpStream {
+    pub(super) fn new(machine: &Machine, connection: Connection) -> TcpStream {
+        TcpStream { shared: Arc::new(machine.resources.add(connection)), fd: OnceLock::new() }
+    }
+
     pub async fn connect<A: ToSocketAddrs>(addresses: A) -> io::Result<TcpStream> {
         let mut error = no_address();
         let addresses = addresses.resolve()?;
@@ -58,12 +73,13 @@ impl TcpStream {
         Err(error)
     }
 
-    pub(super) async fn connect_from(
+    pub(crate) async fn connect_from(
         port: Option<BoundPort>,
         peer: SocketAddr,
         options: Options,
     ) -> io::Result<TcpStream> {
         let machine = Machine::current();
+        machine.note_contact(Contact::Failed);
         let ip = source_ip(&machine, peer.ip());
         let port = port.map_or_else(|| BoundPort::bind(Protocol::Tcp, (ip, 0).into()), Ok)?;
         let local = SocketAddr::new(ip, port.address.port());
@@ -81,7 +97,7 @@ impl TcpStream {
         };
         let mut connection = Connection::new(&machine, id, local, peer, options);
         connection.own_port = Some(port);
-        Ok(TcpStream(machine.resources.add(connection)))
+        Ok(TcpStream::new(&machine, connection))
     }
 
     pub fn split(&mut self) -> (ReadHalf<'_>, WriteHalf<'_>) {
@@ -94,17 +110,18 @@ impl TcpStream {
     }
 
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.readers.poll_io(cx, || self.0.try_readable())
+        self.shared.readers.poll_io(cx, || self.shared.try_readable())
     }
 
     pub fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.writers.poll_io(cx, || self.0.try_writable())
+        self.shared.writers.poll_io(cx, || self.shared.try_writable())
     }
 
     fn poll_ready(&self, cx: &mut Context<'_>, interest: Interest) -> Poll<io::Result<Ready>> {
         let mut ready = Ready::EMPTY;
         if interest.is_readable() && self.poll_read_ready(cx).is_ready() {
-            ready |= if self.0.is_read_closed() { Ready::READ_CLOSED } else { Ready::READABLE };
+            ready |=
+                if self.shared.is_read_closed() { Ready::READ_CLOSED } else { Ready::READABLE };
         }
         if interest.is_writable() && self.poll_write_ready(cx).is_ready() {
             ready |= Ready::WRITABLE;
@@ -113,24 +130,24 @@ impl TcpStream {
     }
 
     pub fn take_error(&self) -> io::Result<Option<io::Error>> {
-        Ok(self.0.take_error())
+        Ok(self.shared.take_error())
     }
 
     pub fn nodelay(&self) -> io::Result<bool> {
-        Ok(self.0.options.lock().nodelay)
+        Ok(self.shared.options.lock().nodelay)
     }
 
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
-        self.0.options.lock().nodelay = nodelay;
+        self.shared.options.lock().nodelay = nodelay;
         Ok(())
     }
 
     pub fn linger(&self) -> io::Result<Option<Duration>> {
-        Ok(self.0.options.lock().linger)
+        Ok(self.shared.options.lock().linger)
     }
 
     pub fn set_linger(&self, linger: Option<Duration>) -> io::Result<()> {
-        self.0.options.lock().linger = linger;
+        self.shared.options.lock().linger = linger;
         Ok(())
     }
 
@@ -138,7 +155,6 @@ impl TcpStream {
         self.set_linger(Some(Duration::ZERO))
     }
 
-    from_std!(std::net::TcpStream);
     ignored_options!(set_quickack: bool, set_ttl: u32);
 }
 
@@ -189,7 +205,7 @@ macro_rules! impl_common {
 
         impl $type {
             fn connection(&self) -> &Connection {
-                &self.as_ref().0
+                &self.as_ref().shared
             }
 
             pub fn local_addr(&self) -> io::Result<SocketAddr> {

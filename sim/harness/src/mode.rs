@@ -1,0 +1,95 @@
+//! The interface to the two ways in which the closures of a test run.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use events::ReplyEvent;
+use host::{Host, Members};
+pub(crate) use runner::internal::CLIENT_START_DELAY as START_DELAY;
+use seed::internal::Facility;
+pub use seed::internal::USE_PROCESSES;
+use seed::registry::{BootFn, Definition};
+use testkit::protocol::{Assignment, Link};
+use testkit::spec::Spec;
+
+use crate::names::HostNames;
+
+/// How the closures of a test run.
+pub trait Mode: Send + Sync {
+    /// The node whose boot runs the closure of a host.
+    fn node(&self) -> Definition<BootFn>;
+
+    /// The keys of the scenario that this node needs.
+    fn node_keys(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Prepares a process on a client's host. `run` is the number of earlier ones.
+    fn client_process(&self, host: &Host, members: &Members, run: u64) -> Arc<dyn ClientProcess>;
+
+    /// Why faults on `facility` cannot apply, unless they can.
+    fn lacks(&self, facility: Facility) -> Option<String>;
+
+    /// Whether all hosts and seeds are in one real process.
+    fn shares_memory(&self) -> bool;
+
+    /// What to look for if two runs of a seed differ.
+    fn nondeterminism_advice(&self) -> String;
+}
+
+/// A process of a client, a script or a step of the setup.
+pub trait ClientProcess: Send + Sync {
+    /// Runs the closure, once. The drop of the result kills the process.
+    fn run(
+        self: Arc<Self>,
+        assignment: Assignment,
+        link: Arc<dyn Link>,
+    ) -> Pin<Box<dyn Future<Output = RunResult> + Send>>;
+
+    /// Why an operation that ends now may not have succeeded. Call it for each operation, so that none
+    /// inherits the problem of an earlier one.
+    fn take_problem(&self) -> Option<ReplyEvent>;
+
+    /// Whether it has used the network so far.
+    fn contact(&self) -> Contact;
+}
+
+/// Whether a process has reached another host, in ascending order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Contact {
+    /// It has not tried.
+    #[default]
+    None,
+    /// None of its connections was established.
+    Failed,
+    /// It has had a connection, or has sent a datagram.
+    Reached,
+}
+
+/// The message of the error that a closure has returned.
+#[derive(Clone, Debug)]
+pub struct RunError(pub String);
+
+/// What a closure has returned.
+pub type RunResult = Result<(), RunError>;
+
+/// Whether the error quotes `ECONNREFUSED`. Only its message is known, so this is good only for advice.
+pub(crate) fn is_refusal(result: &RunResult) -> bool {
+    result.as_ref().is_err_and(|error| error.0.contains("Connection refused"))
+}
+
+/// The attachment of the run that is shown to the user.
+pub struct RecordOutput;
+
+/// What all runs of a test have in common.
+pub(crate) struct TestContext {
+    pub spec: Spec,
+    pub names: HostNames,
+    pub mode: Arc<dyn Mode>,
+}
+
+impl TestContext {
+    pub fn new(spec: Spec, mode: Arc<dyn Mode>) -> Arc<TestContext> {
+        Arc::new(TestContext { names: HostNames::of(&spec), spec, mode })
+    }
+}

@@ -1,0 +1,71 @@
+//! One boot of a server, as its closure and the scripts see it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use events::RoleEvent;
+use host::{Host, Members};
+use testkit::protocol::{Assignment, Link, Reply, Request, Role};
+
+use crate::names::HostNames;
+
+thread_local! {
+    /// The latest boot of each host in this thread's run.
+    static LATEST_BOOTS: RefCell<BTreeMap<String, Arc<ServerBoot>>> = RefCell::default();
+}
+
+pub(crate) fn latest_boot(host: &str) -> Option<Arc<ServerBoot>> {
+    LATEST_BOOTS.with_borrow(|boots| boots.get(host).cloned())
+}
+
+/// Handles the requests of a host's closure.
+pub struct ServerBoot {
+    host: Host,
+    port_count: AtomicUsize,
+}
+
+impl ServerBoot {
+    /// Records that `host` boots, and returns what it is to run.
+    pub fn begin(
+        host: &Host,
+        members: &Members,
+        names: &HostNames,
+    ) -> io::Result<(Arc<ServerBoot>, Assignment)> {
+        let number = members.me - 1;
+        if number >= names.servers.len() as u64 {
+            return Err(io::Error::other("the test has fewer hosts"));
+        }
+        let boot = Arc::new(ServerBoot { host: host.clone(), port_count: 0.into() });
+        LATEST_BOOTS.with_borrow_mut(|boots| boots.insert(host.name().into(), boot.clone()));
+        let role = Role::Host(number as usize);
+        Ok((boot, Assignment { role, hosts: names.servers.clone(), number, run: 0, after: false }))
+    }
+
+    /// Records that a socket has begun to listen on a port of the program's choice.
+    pub fn count_port(&self) {
+        self.port_count.fetch_add(1, Relaxed);
+    }
+
+    /// The number of such sockets so far.
+    pub fn port_count(&self) -> usize {
+        self.port_count.load(Relaxed)
+    }
+}
+
+impl Link for ServerBoot {
+    fn call(&self, request: Request) -> Reply {
+        match request {
+            Request::Variable(name) => {
+                Reply::Value(self.host.scenario_names().variables.remove(&name))
+            }
+            Request::ReportLeader { term } => {
+                self.host.emit(RoleEvent::Leader { term: Some(term), is_exclusive: true });
+                Reply::Done
+            }
+            other => Reply::Invalid(format!("a host cannot ask for {other:?}")),
+        }
+    }
+}

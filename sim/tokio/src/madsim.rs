@@ -1,0 +1,77 @@
+//! madsim, whose tests run as a [`Sim`]. One line moves a file of such tests to Wavetank:
+//!
+//! ```no_run
+//! use wavetank_tokio::madsim;
+//!
+//! #[madsim::test]
+//! async fn server_survives_a_restart() {
+//!     let handle = madsim::runtime::Handle::current();
+//!     let server = handle.create_node().ip([10, 0, 0, 1].into()).init(|| async {}).build();
+//!     handle.restart(server.id());
+//! }
+//! ```
+//!
+//! The test kills, pauses and restarts its nodes itself, and gets no other faults. It runs with 20 seeds,
+//! some of them twice, and a failure gets a report.
+//!
+//! [`Sim`]: crate::sim::Sim
+
+pub use ::madsim::*;
+
+/// madsim's runtime, with another `Builder`.
+pub mod runtime {
+    use std::fmt::Debug;
+    use std::time::Duration;
+
+    use ::madsim::net::NetSim;
+    pub use ::madsim::runtime::*;
+
+    use crate::sim::{HostResult, Sim};
+
+    /// The virtual time that a test may take, unless `MADSIM_TEST_TIME_LIMIT` says otherwise.
+    const TIME_LIMIT: Duration = Duration::from_secs(3_600);
+
+    /// What `#[madsim::test]` expands to.
+    pub struct Builder(::madsim::runtime::Builder);
+
+    impl Builder {
+        /// Reads madsim's variables, except `MADSIM_TEST_JOBS` and `MADSIM_ALLOW_SYSTEM_THREAD`.
+        pub fn from_env() -> Builder {
+            Builder(::madsim::runtime::Builder::from_env())
+        }
+
+        /// Runs `test` as the script of a `Sim` without hosts.
+        ///
+        /// # Panics
+        /// If a seed fails.
+        #[track_caller]
+        pub fn run<F>(self, test: fn() -> F) -> F::Output
+        where
+            F: Future<Output: TestOutput> + 'static,
+        {
+            let network = self.0.config.net;
+            let script = move |_| {
+                NetSim::current().update_config(|config| config.clone_from(&network));
+                async move { test().await.into_result() }
+            };
+            Sim::new().script(script).duration(self.0.time_limit.unwrap_or(TIME_LIMIT)).run();
+            TestOutput::passed()
+        }
+    }
+
+    /// What a test may return: `()` or `Result<(), E>`.
+    pub trait TestOutput: HostResult {
+        #[doc(hidden)]
+        fn passed() -> Self;
+    }
+
+    impl TestOutput for () {
+        fn passed() {}
+    }
+
+    impl<E: Debug> TestOutput for Result<(), E> {
+        fn passed() -> Self {
+            Ok(())
+        }
+    }
+}

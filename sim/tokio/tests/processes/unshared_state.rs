@@ -1,0 +1,75 @@
+//! A test that counts on memory that its hosts share must not pass.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, Mutex, Once};
+
+use wavetank_tokio::sim::{Host, HostResult, Sim};
+
+use crate::support::{assert_fails, ms};
+
+fn on_two_hosts<F>(main: impl Fn(Host) -> F + Send + Sync + 'static) -> Sim
+where
+    F: Future<Output: HostResult> + 'static,
+{
+    let sim = Sim::new().hosts(2, main).seeds(0..1);
+    sim.script(|_| async { Ok(wavetank_tokio::time::sleep(ms(10)).await) })
+}
+
+static LEADERS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
+
+async fn become_only_leader(host: Host) {
+    let mut leaders = LEADERS.lock().unwrap();
+    leaders.push(host.id);
+    assert_eq!(leaders.len(), 1);
+}
+
+#[test]
+fn static_that_several_hosts_change_is_an_error_unless_it_is_allowed() {
+    on_two_hosts(become_only_leader).allow_unshared_state().run();
+    assert_fails(on_two_hosts(become_only_leader), &["`static` LEADERS", "allow_unshared_state"]);
+}
+
+#[test]
+fn static_that_the_test_reads_afterwards_is_an_error() {
+    static VIOLATIONS: AtomicU64 = AtomicU64::new(0);
+    let main = |host: Host| async move { _ = VIOLATIONS.fetch_add(host.id - 1, Relaxed) };
+    assert_fails(on_two_hosts(main), &["n2", "`static` VIOLATIONS"]);
+    assert_eq!(VIOLATIONS.load(Relaxed), 0);
+}
+
+#[test]
+fn thread_local_is_an_error() {
+    thread_local!(static IS_GRANTED: Cell<bool> = const { Cell::new(false) });
+    let main = |_| async {
+        wavetank_tokio::spawn(async { assert!(!IS_GRANTED.replace(true)) }).await.unwrap();
+        std::future::pending::<()>().await
+    };
+    assert_fails(on_two_hosts(main), &["`thread_local!` IS_GRANTED"]);
+}
+
+#[test]
+fn captured_value_that_changes_is_an_error() {
+    let leaders = Arc::new(Mutex::new(Vec::new()));
+    let main = move |host: Host| {
+        leaders.lock().unwrap().push(host.id);
+        async {}
+    };
+    assert_fails(on_two_hosts(main), &["captured in an `Arc`"]);
+}
+
+#[test]
+fn constants_and_private_counters_are_no_error() {
+    static LOGGER: Once = Once::new();
+    static PEERS: LazyLock<Vec<u64>> = LazyLock::new(|| vec![1, 2]);
+    let config = Arc::new(vec!["a".to_string()]);
+    let main = move |_| {
+        let config = config.clone();
+        async move {
+            static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+            LOGGER.call_once(|| {});
+            assert_eq!((NEXT_ID.fetch_add(1, Relaxed), PEERS.len(), config.len()), (0, 2, 1));
+        }
+    };
+    on_two_hosts(main).run();
+}
