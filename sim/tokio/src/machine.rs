@@ -13,7 +13,7 @@ pub(crate) mod runtime;
 mod unstable;
 pub(crate) mod watchdog;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::Ipv4Addr;
@@ -28,7 +28,7 @@ use harness::server::ServerBoot;
 use host::backend::{Backend, OpFuture};
 use host::internal::certificates::certificate_hint;
 use host::unit::nanos;
-use host::{Host, Mutex, Rng, Wall};
+use host::{Host, Mutex, Rng, Thread, Wall};
 use madsim::task::NodeId;
 use seed::internal::{StdClock, StdClocks};
 use tokio::sync::{oneshot, watch};
@@ -49,6 +49,8 @@ const SLOW_HANDOFF_MAX_NS: u64 = 2_000_000;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Machine>>> = const { RefCell::new(None) };
+    /// What the monotonic clock has shown since the process was entered.
+    static MONOTONIC_TIME: Cell<Option<Duration>> = const { Cell::new(None) };
     /// The process that last ran on each madsim node, and so owns that node's tasks.
     static BY_MADSIM_NODE: RefCell<BTreeMap<NodeId, Weak<Machine>>> = RefCell::default();
 }
@@ -82,6 +84,7 @@ pub(crate) struct Machine {
     pub replies: Option<Arc<Replies>>,
     /// The number of jobs in the blocking pool.
     job_count: AtomicU64,
+    blocking_pool: OnceLock<Thread>,
     /// Samples the scheduling of the process.
     pub rng: Mutex<Rng>,
     crash_model: CrashModel,
@@ -111,6 +114,7 @@ impl Machine {
             resources: Arc::default(),
             replies: server.is_none().then(|| Arc::new(Replies::new(host.clone()))),
             job_count: AtomicU64::new(0),
+            blocking_pool: OnceLock::new(),
             rng: Mutex::new(rng),
             disk: OnceLock::new(),
             server,
@@ -163,14 +167,29 @@ impl Machine {
                     _ = std::io::stdout().flush();
                 }
                 CURRENT.set(self.1.take());
+                MONOTONIC_TIME.set(None);
                 self.0.output.report_lines(&self.0.host);
             }
         }
 
+        MONOTONIC_TIME.set(None);
         let _exit = Exit(self, CURRENT.replace(Some(self.clone())));
         // The run's thread is inside a tokio runtime that only seeds tokio's generator, and runtimes
         // cannot nest.
         self.environment.watchdog.watch(self.ip, || tokio::task::block_in_place(work))
+    }
+
+    /// Reads a clock for the code that is running. tokio reads the monotonic one several times in each
+    /// turn, during which time stands still. Only madsim's clock can be advanced by a call.
+    pub fn read_clock(&self, clock: StdClock) -> Option<Duration> {
+        if clock != StdClock::Monotonic {
+            return self.clocks.read(clock);
+        }
+        MONOTONIC_TIME.get().or_else(|| {
+            let time = self.clocks.read(clock);
+            MONOTONIC_TIME.set(time.filter(|_| !self.clocks.follows_madsim()));
+            time
+        })
     }
 
     /// Ends the process if a panic was caught in `work`, unless the test allows that. tokio's own
@@ -247,7 +266,8 @@ impl Machine {
         }
         self.job_count.fetch_add(1, Relaxed);
         let machine = self.clone();
-        self.host.thread("blocking").spawn("blocking", async move {
+        let pool = self.blocking_pool.get_or_init(|| self.host.thread("blocking"));
+        pool.spawn("blocking", async move {
             _ = machine.handoff().await;
             _ = sender.send(job.await);
             machine.job_count.fetch_sub(1, Relaxed);

@@ -1,5 +1,6 @@
 //! Runs the same small jobs on Wavetank and on other Rust simulators: `cargo run --release
-//! --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`.
+//! --manifest-path sim/benches/peers/Cargo.toml --target-dir target/peers`. The argument `tokio` selects the
+//! last row.
 //!
 //! The jobs are written once, in `jobs`, and each simulator implements `SimHost` for them. The
 //! simulators run alternately. Each result is the median CPU time of a whole simulation, including
@@ -68,6 +69,7 @@ fn print_row(label: &str, times: &[Duration]) {
 fn main() {
     let names = SIMULATORS.map(|(name, _)| name).join(" | ");
     println!("| | {names} | fastest other / Wavetank |\n| --- |{}", " ---: |".repeat(5));
+    let is_only_tokio = std::env::args().any(|argument| argument == "tokio");
     for (job, label, divisor) in [
         (Job::Timers, "a timer", Job::Timers.op_count()),
         (Job::RoundTrips, "a round trip", Job::RoundTrips.op_count()),
@@ -75,6 +77,9 @@ fn main() {
         (Job::StartupTeardown, "start and end of five nodes", 1),
         (Job::PrimaryBackup, "1,000 puts to a primary and its backup, one crash", 1),
     ] {
+        if is_only_tokio {
+            break;
+        }
         let runs = SIMULATORS.map(|(_, prepare)| prepare(job));
         print_row(label, &median_cpu_times(runs, job.op_count(), divisor));
     }

@@ -40,13 +40,14 @@ pub(super) fn read(id: c_int) -> Option<Duration> {
 #[inline]
 fn read_in_run(clock: StdClock) -> Option<Duration> {
     IS_LINKED.set(true);
-    let clocks = Machine::with_entered(|machine| machine.clocks).or_else(|| {
-        let clocks = is_madsim_task_running().then(caller)??.clocks;
-        clocks.follow_madsim();
-        Some(clocks)
-    });
-    match clocks {
-        Some(clocks) => clocks.read(clock),
+    if let Some(time) = Machine::with_entered(|machine| machine.read_clock(clock)) {
+        return time;
+    }
+    match is_madsim_task_running().then(caller).flatten() {
+        Some(machine) => {
+            machine.clocks.follow_madsim();
+            machine.clocks.read(clock)
+        }
         None => (clock == StdClock::Realtime).then(true_realtime)?,
     }
 }

@@ -7,6 +7,7 @@
 //! find those races, some polls of a server start with most of their cooperative budget spent. The task then
 //! yields at one of its next locks, channels or sockets, and other requests get time to arrive.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use host::internal::causes::{self, TimerUse};
 use host::{Alarm, Mono, NoteKind};
 use send_wrapper::SendWrapper;
 use tokio::runtime::Builder;
-use tokio::task::coop;
+use tokio::task::coop::{self, RestoreOnPending};
 
 use super::Machine;
 use super::unstable::{self, EventLoop};
@@ -156,7 +157,9 @@ impl HostRuntime {
     fn sample_stall(&mut self, is_busy: bool) -> Duration {
         let mut stall = Duration::ZERO;
         self.busy_turns = if is_busy { self.busy_turns + 1 } else { 0 };
-        if self.has_preempted.swap(false, Relaxed) && is_busy {
+        let has_preempted = self.has_preempted.load(Relaxed);
+        self.has_preempted.store(false, Relaxed);
+        if has_preempted && is_busy {
             stall += Duration::from_nanos(self.machine.rng.lock().below(PREEMPTION_MAX_NS));
         }
         if self.busy_turns == SPINNING_TURNS {
@@ -190,10 +193,30 @@ fn add_preemption(builder: &mut Builder, machine: Arc<Machine>, has_preempted: A
         let mut rng = machine.rng.lock();
         polls_until_preemption.store(rng.below(2 * interval), Relaxed);
         has_preempted.store(true, Relaxed);
-        for _ in rng.between(0, PREEMPTED_OPERATIONS_MAX)..COOP_BUDGET {
-            if let Poll::Ready(unit) = coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
-                unit.made_progress();
-            }
+        leave_budget_for(rng.between(0, PREEMPTED_OPERATIONS_MAX));
+    });
+}
+
+/// Cuts the full budget of the task that is about to be polled down to `operations`.
+fn leave_budget_for(operations: u64) {
+    thread_local! {
+        /// A guard restores the budget that it was taken from, so one that is kept saves spending
+        /// the budget unit by unit. The one at index `n` was taken from `n + 1` units.
+        static GUARDS: [Cell<Option<RestoreOnPending>>; PREEMPTED_OPERATIONS_MAX as usize + 1] =
+            Default::default();
+    }
+    let take_unit = || match coop::poll_proceed(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(guard) => Some(guard),
+        Poll::Pending => None,
+    };
+    GUARDS.with(|guards| {
+        let kept = &guards[operations as usize];
+        match kept.take() {
+            Some(guard) => drop(guard),
+            None => (operations + 1..COOP_BUDGET)
+                .filter_map(|_| take_unit())
+                .for_each(|guard| guard.made_progress()),
         }
+        kept.set(take_unit());
     });
 }

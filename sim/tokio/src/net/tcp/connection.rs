@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes};
 use events::{ReplyMonitor, ServerProblem};
 use harness::mode::Contact;
 use host::Mutex;
@@ -59,8 +59,7 @@ pub(crate) struct Connection {
 
 struct State {
     receive: Request,
-    received: VecDeque<Bytes>,
-    received_bytes: usize,
+    received: VecDeque<u8>,
     has_fin: bool,
     /// The burst that waits for the peer's window.
     send: Request,
@@ -91,7 +90,6 @@ impl Connection {
         let state = State {
             receive: Request::new(backend),
             received: VecDeque::new(),
-            received_bytes: 0,
             has_fin: false,
             send: Request::new(backend),
             is_shut_down: false,
@@ -134,13 +132,13 @@ impl Connection {
     /// Takes what has arrived, until more than `wanted` bytes are buffered. The rest keeps the peer's
     /// window closed. Fails if a read would block.
     fn receive(&self, state: &mut State, wanted: usize) -> io::Result<()> {
-        while state.received_bytes <= wanted && !state.has_fin {
+        while state.received.len() <= wanted && !state.has_fin {
             match state.receive.poll(&mut self.readers.context(), |it| it.submit_recv(self.id)) {
                 Poll::Ready(Ok(OpOutput::Frame(Some(burst)))) => {
-                    state.received_bytes += burst.len() as usize;
-                    let burst = burst.to_bytes();
-                    self.monitor(|it, now_ns| it.on_reply(now_ns, &burst));
-                    state.received.push_back(burst);
+                    for part in burst.parts() {
+                        self.monitor(|it, now_ns| it.on_reply(now_ns, part));
+                        state.received.extend(&part[..]);
+                    }
                 }
                 Poll::Ready(Ok(_)) => {
                     self.monitor(ReplyMonitor::on_close);
@@ -151,7 +149,7 @@ impl Connection {
                     state.fail(error);
                     break;
                 }
-                Poll::Pending if state.received_bytes == 0 => return would_block(),
+                Poll::Pending if state.received.is_empty() => return would_block(),
                 Poll::Pending => break,
             }
         }
@@ -182,7 +180,7 @@ impl Connection {
     pub fn readable_bytes(&self) -> usize {
         let state = &mut *self.state.lock();
         _ = self.receive(state, READ_AHEAD_BYTES);
-        state.received_bytes
+        state.received.len()
     }
 
     pub fn try_peek(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
@@ -191,13 +189,13 @@ impl Connection {
 
     fn copy_received(&self, state: &mut State, buffer: &mut impl BufMut) -> io::Result<usize> {
         self.receive(state, buffer.remaining_mut())?;
-        let is_at_failure = state.received_bytes == 0 && !state.has_fin;
+        let is_at_failure = state.received.is_empty() && !state.has_fin;
         if let Some(error) = state.unreported_error.take_if(|_| is_at_failure) {
             return Err(error.into());
         }
-        let len = state.received_bytes.min(buffer.remaining_mut());
-        for burst in &state.received {
-            buffer.put_slice(&burst[..burst.len().min(buffer.remaining_mut())]);
+        let len = state.received.len().min(buffer.remaining_mut());
+        for part in <[&[u8]; 2]>::from(state.received.as_slices()) {
+            buffer.put_slice(&part[..part.len().min(buffer.remaining_mut())]);
         }
         Ok(len)
     }
@@ -205,14 +203,9 @@ impl Connection {
     pub fn try_read(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         let state = &mut *self.state.lock();
         let len = self.copy_received(state, buffer)?;
-        state.received_bytes -= len;
-        let mut left = len;
-        while let Some(burst) = state.received.pop_front_if(|burst| burst.len() <= left) {
-            left -= burst.len();
-        }
-        match state.received.front_mut() {
-            Some(burst) => burst.advance(left),
-            None => self.backend.set_tcp(self.id, TcpSetting::AllRead),
+        state.received.drain(..len);
+        if state.received.is_empty() {
+            self.backend.set_tcp(self.id, TcpSetting::AllRead);
         }
         Ok(len)
     }
@@ -282,7 +275,7 @@ impl Drop for Connection {
     fn drop(&mut self) {
         _ = self.try_readable();
         self.replies.iter().for_each(|replies| replies.on_drop((self.local, self.peer)));
-        let has_unread_data = self.state.lock().received_bytes > 0;
+        let has_unread_data = !self.state.lock().received.is_empty();
         if has_unread_data || self.options.lock().linger == Some(Duration::ZERO) {
             return self.backend.close(self.id, CloseMode::Abort);
         }
