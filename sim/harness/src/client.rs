@@ -49,7 +49,17 @@ pub(crate) struct Activity {
     pub failures: FailureCounts,
     /// The operations in progress, with their start times.
     open: BTreeMap<u64, (u64, Arc<Request>)>,
+    /// The process names of the history that have no operation in progress.
+    idle_processes: Vec<String>,
     is_announced: bool,
+}
+
+impl Activity {
+    /// A process has one operation at a time, so operations that overlap need one each.
+    fn take_process(&mut self) -> String {
+        let new_name = |busy| if busy == 0 { String::new() } else { format!("{busy}") };
+        self.idle_processes.pop().unwrap_or_else(|| new_name(self.open.len()))
+    }
 }
 
 pub(crate) struct ClientRun {
@@ -184,9 +194,11 @@ impl ClientRun {
                 ("cas", Datum::List(vec![datum(expected), Datum::Text(new)]))
             }
         };
-        let request = Arc::new(Request::new(function, Some(Datum::Text(key.clone())), input));
-        self.wipe_control.iter().for_each(|control| control.on_invocation(&request));
         let mut activity = self.activity.lock();
+        let mut request = Request::new(function, Some(Datum::Text(key.clone())), input);
+        request.process = activity.take_process();
+        let request = Arc::new(request);
+        self.wipe_control.iter().for_each(|control| control.on_invocation(&request));
         activity.operation_count += 1;
         activity.has_attempted_write |= !request.is_read();
         let id = self.id + activity.operation_count;
@@ -208,6 +220,7 @@ impl ClientRun {
     fn complete(&self, id: u64, kind: JepsenEventType, output: Option<Datum>) {
         let mut activity = self.activity.lock();
         let Some((_, request)) = activity.open.remove(&id) else { return };
+        activity.idle_processes.push(request.process.clone());
         let output = output.unwrap_or_else(|| request.input.clone());
         let outcome = match kind {
             JepsenEventType::Ok => OpOutcome::Ok,

@@ -32,7 +32,7 @@ use testkit::protocol::TestResult;
 use testkit::spec::Invocation;
 
 use crate::mode::{RecordOutput, TestContext};
-use crate::wipe_control::WipeControl;
+use crate::wipe_control::{WipeControl, WipeResult};
 
 pub(crate) const SEED_VARIABLE: &str = "MADSIM_TEST_SEED";
 pub(crate) const PLAN_VARIABLE: &str = "WAVETANK_PLAN";
@@ -100,7 +100,7 @@ impl Test {
             let budget = ExplanationBudget::start(EXPLANATION_TIME, Duration::ZERO);
             // The harness does not capture this thread.
             eprint!(
-                "\n{} fails: {}\n  replay it with {command}\n  its report follows in about {} s at most\n",
+                "\n{} fails: {}\n  replay it with {command}\n  its report follows after about {} s of replays, or more if runs are slow\n",
                 self.invocation.name,
                 failure.lines().next().unwrap_or_default(),
                 budget.total().as_secs()
@@ -187,9 +187,8 @@ impl Test {
         format!("{variable}={} {}", shell_quote(value), self.invocation.command)
     }
 
-    /// Runs `seed` without faults, but with all disks wiped when all hosts are down. Describes a write
-    /// that is still read afterwards.
-    pub fn write_that_needs_no_disk(&self, seed: u64) -> Result<Option<String>, Error> {
+    /// Runs `seed` without faults, but with all disks wiped when all hosts are down.
+    pub fn run_wipe_control(&self, seed: u64) -> Result<WipeResult, Error> {
         let mut run = self.run_of_seed(&format!("{seed}{WITHOUT_FAULTS}"))?;
         let host_count = run.scenario.cluster.hosts.to_string();
         run.overrides.settings.push(("tolerates.forgets".into(), host_count));
@@ -198,7 +197,8 @@ impl Test {
         let observers = RunObservers::default();
         // A correct service may do anything here, even something that is not supported.
         let run = run_seed_attached(&self.session, &scenario, &options, observers, control.clone());
-        Ok(control.survivor().filter(|_| run.is_ok_and(|run| !run.outcome.failed())))
+        let has_passed = run.is_ok_and(|run| !run.outcome.failed());
+        Ok(if has_passed { control.result() } else { WipeResult::NothingSurvived })
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.

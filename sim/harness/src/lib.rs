@@ -14,6 +14,7 @@ pub mod mode;
 pub mod names;
 #[cfg(feature = "processes")]
 pub mod processes;
+mod progress;
 mod scenario;
 mod script;
 mod script_faults;

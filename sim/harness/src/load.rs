@@ -19,8 +19,6 @@ use crate::client::{ClientRun, Phase};
 use crate::mode::{Contact, RunError, RunResult, START_DELAY, TestContext, is_refusal};
 use crate::wipe_control::WipeControl;
 
-/// The pause between two runs of a client, in milliseconds.
-const PAUSE_MS: (u64, u64) = (10, 100);
 /// Spreads the operations of a soak over minutes.
 const SOAK_PAUSE_FACTOR: u64 = 20;
 /// A client is restarted once an operation has waited for this fraction of the load. Without a
@@ -171,7 +169,8 @@ impl Load {
                     self.warn_of_error(engine, &result, "before any fault");
                 }
             }
-            let pause = engine.host.rng("pause", run.number).between(PAUSE_MS.0, PAUSE_MS.1);
+            let (min_ms, max_ms) = self.test.mode.client_pause_ms();
+            let pause = engine.host.rng("pause", run.number).between(min_ms, max_ms);
             let pause = if engine.is_soaking() { pause * SOAK_PAUSE_FACTOR } else { pause };
             _ = run.engine.host.true_delay(Duration::from_millis(pause)).await;
         }

@@ -1,7 +1,9 @@
 //! The interface to the two ways in which the closures of a test run.
 
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use events::ReplyEvent;
 use host::{Host, Members};
@@ -27,11 +29,20 @@ pub trait Mode: Send + Sync {
     /// Prepares a process on a client's host. `run` is the number of earlier ones.
     fn client_process(&self, host: &Host, members: &Members, run: u64) -> Arc<dyn ClientProcess>;
 
+    /// The least and the most milliseconds between two runs of a client.
+    fn client_pause_ms(&self) -> (u64, u64);
+
     /// Why faults on `facility` cannot apply, unless they can.
     fn lacks(&self, facility: Facility) -> Option<String>;
 
     /// Whether all hosts and seeds are in one real process.
     fn shares_memory(&self) -> bool;
+
+    /// Runs `work` so that the test's memory does not change, and gives up after `timeout`. Returns its
+    /// result, unless the code under test has ended it.
+    fn run_isolated(&self, work: &dyn Fn() -> u8, _timeout: Duration) -> io::Result<Option<u8>> {
+        Ok(Some(work()))
+    }
 
     /// What to look for if two runs of a seed differ.
     fn nondeterminism_advice(&self) -> String;

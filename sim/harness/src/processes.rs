@@ -28,6 +28,7 @@ use test_statics::TestStatics;
 
 /// A shell's exit codes from this one on mean that a signal has killed the process.
 const SIGNAL_CODE_MIN: i32 = 128;
+const SIGNAL_CODE_MAX: i32 = SIGNAL_CODE_MIN + 64;
 
 /// Runs the test that stdin describes, and returns its result in JSON. `version` is the test's
 /// [`VERSION`]. The process exits when stdin is closed, because then the test has been killed.
@@ -96,6 +97,11 @@ impl Mode for Processes {
             members: members.clone(),
             contacts: ServerContacts::default(),
         })
+    }
+
+    /// Those of `storm`. Each run costs an `exec`, and each operation dozens of syscalls.
+    fn client_pause_ms(&self) -> (u64, u64) {
+        (100, 300)
     }
 
     fn lacks(&self, facility: Facility) -> Option<String> {
@@ -167,14 +173,14 @@ impl ClientProcess for Client {
             let guest = Guest::new(&self.host, self.mode.settings.clone(), assignment, link, None);
             let exit = guest.supervise(self.start(&guest, run)).await;
             guest.result().unwrap_or_else(|| match exit {
-                Ok(0) => Ok(()),
                 // An abort or a stack overflow is no error that a client may return.
-                Ok(code @ SIGNAL_CODE_MIN..) => {
+                Ok(code @ SIGNAL_CODE_MIN..=SIGNAL_CODE_MAX) => {
                     let text =
                         format!("the client was killed by signal {}", code - SIGNAL_CODE_MIN);
                     seed::internal::raise_panic(text, "")
                 }
-                Ok(code) => Err(RunError(format!("the client has exited with {code}"))),
+                // Even with 0, the rest of the closure and its assertions have not run.
+                Ok(code) => Err(RunError(format!("the process has called `exit({code})`"))),
                 Err(error) => {
                     self.host.emit(ProgramEvent::Stuck { why: error.to_string() });
                     Err(RunError(error.to_string()))

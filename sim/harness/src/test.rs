@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use report::sweep::SweepSummary;
 use runner::error::Error;
@@ -17,12 +18,16 @@ use testkit::spec::{Invocation, Spec};
 
 use crate::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, WITHOUT_FAULTS};
 use crate::mode::{Mode, TestContext, USE_PROCESSES};
+use crate::progress::Progress;
 use crate::scenario;
+use crate::wipe_control::WipeResult;
 
 const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
 const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
 /// How often a sweep starts again because only the first run of a seed has differed.
 const SWEEP_RETRIES_MAX: u32 = 2;
+/// The control run gets this much more than twice the time of the sweep.
+const CONTROL_TIME_MIN: Duration = Duration::from_secs(10);
 
 /// Runs the seeds that the test or the environment asks for. Its warnings go to stderr.
 pub fn run(spec: Spec, mode: Arc<dyn Mode>, invocation: Invocation) -> TestResult {
@@ -87,18 +92,23 @@ fn run_requested_seeds(test: &Test, spec: &Spec) -> Result<TestResult, Error> {
             return explain(test, &calm, &first);
         }
     }
-    // A sweep repeats one seed in twenty, which may be none of a small test.
-    let repeat_count = if variable(DETERMINISM_VARIABLE).is_some() { usize::MAX } else { 1 };
+    // A sweep repeats one seed in twenty, which may be none of a small test. That is enough for
+    // processes, which have no statics in common.
+    let repeat_count = match variable(DETERMINISM_VARIABLE) {
+        Some(_) => usize::MAX,
+        None => test.context.mode.shares_memory().into(),
+    };
     for seed in seeds.clone().take(repeat_count).map(|seed| seed.to_string()) {
         if let Some(text) = nondeterminism(test, &seed, &FirstRun::of(test.outcome_of(&seed)?))? {
             return Ok(Err(text));
         }
     }
+    let started_at = Instant::now();
     let mut retries = 0..SWEEP_RETRIES_MAX;
     loop {
         let (result, first) = sweep(test, seeds.clone(), spec.has_default_faults())?;
         let Some(failed) = result.tally.listed_failures.first() else {
-            return conclude_without_failure(test, spec, &result);
+            return conclude_without_failure(test, spec, &result, started_at.elapsed());
         };
         let seed = result.tally.search.seed_argument(failed.seed);
         // A mistake in the test is listed as a failure too, but does not end the sweep.
@@ -160,6 +170,7 @@ fn conclude_without_failure(
     test: &Test,
     spec: &Spec,
     result: &SweepResult,
+    sweep_time: Duration,
 ) -> Result<TestResult, Error> {
     let notes = SweepSummary(result).render_host_notes();
     if !notes.is_empty() {
@@ -189,21 +200,49 @@ fn conclude_without_failure(
                 || outcome.fired.iter().all(|it| it.origin.0 != *index || it.hosts.is_empty())
         });
     }
-    // This comes last, because a service's statics may remember it.
-    if test.context.mode.shares_memory()
-        && !spec.creates_own_nodes()
-        && spec.settings.get("check.final_fault").is_none_or(|fault| fault != "none")
-        && let Some(read) = test.write_that_needs_no_disk(result.requested_seeds.range.start)?
-    {
-        return Ok(Err(format!(
-            "data survives the loss of all hosts without any disk, so the test proves no durability. \
-             In a control run, all disks were wiped while the hosts were down, and afterwards a client \
-             still got {read}. Look for a `static`, a `thread_local!` or a captured value that holds \
-             the data, and {USE_PROCESSES}. If the service is not meant to be durable, call \
-             `.set(\"check.final_fault\", \"none\")`.\n"
-        )));
+    let claims_durability = spec.settings.get("check.final_fault").is_none_or(|it| it != "none");
+    if test.context.mode.shares_memory() && !spec.creates_own_nodes() && claims_durability {
+        let seed = result.requested_seeds.range.start;
+        return Ok(check_durability(test, spec, seed, sweep_time).map(|()| summary));
     }
     Ok(Ok(summary))
+}
+
+/// Runs the control of [`crate::wipe_control`]. The test's closures must not remember a loss that
+/// only the control has caused, so it is isolated.
+fn check_durability(
+    test: &Test,
+    spec: &Spec,
+    seed: u64,
+    sweep_time: Duration,
+) -> Result<(), String> {
+    let control = || test.run_wipe_control(seed).unwrap_or(WipeResult::NothingSurvived) as u8;
+    let attempt = || test.context.mode.run_isolated(&control, CONTROL_TIME_MIN + 2 * sweep_time);
+    let advice = format!(
+        "Look for a `static`, a `thread_local!` or a captured value that holds the data, and \
+         {USE_PROCESSES}. If the service is not meant to be durable, call \
+         `.set(\"check.final_fault\", \"none\")`.\n"
+    );
+    let name = &test.invocation.name;
+    match attempt().or_else(|_| attempt()) {
+        Ok(Some(code)) if code == WipeResult::WriteSurvived as u8 => {
+            return Err(format!(
+                "data survives the loss of all hosts without any disk, so the test proves no \
+                 durability. In a control run, all disks were wiped while the hosts were down, and \
+                 afterwards a client still read an earlier write. {advice}"
+            ));
+        }
+        Ok(Some(code)) if code == WipeResult::Unnoticed as u8 && spec.client_count == 0 => eprint!(
+            "\n{name}: warning: the test also passes if all disks are wiped while the hosts are \
+             down, so it proves no durability. {advice}"
+        ),
+        Ok(_) => {}
+        Err(error) => eprintln!(
+            "\n{name}: warning: data in a `static` would go unnoticed, because the control run with \
+             wiped disks has failed: {error}"
+        ),
+    }
+    Ok(())
 }
 
 /// Also returns the run that has ended the sweep early.
@@ -218,6 +257,8 @@ fn sweep(
     let directory = test.invocation.directory.join(unique);
     _ = std::fs::remove_dir_all(&directory);
     let mut config = SweepConfig::new(&test.invocation.name);
+    let mut progress =
+        Progress::start(&test.invocation.name, seeds.end.saturating_sub(seeds.start));
     config.seeds = Some(seeds);
     config.run_spec.search = aims_faults;
     config.results_dir = ResultsDirectory::At(directory.clone());
@@ -228,6 +269,9 @@ fn sweep(
     let on_failure = failed.clone();
     // Results are reported in order, so the lowest failing seed is found whatever the timing.
     let observer = move |event: SweepEvent<'_>| {
+        if let SweepEvent::NextSeedResult { .. } = event {
+            progress.count_run();
+        }
         if let SweepEvent::NextSeedResult { result, .. } = event
             && matches!(result.verdict, Verdict::Fail | Verdict::Flaky)
         {

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use events::Request;
 use host::Mutex;
 use judge::Datum;
-use judge::recorded::JepsenEventType;
 use seed::internal::ScriptedFault;
 use seed::workload::Client;
 
@@ -26,7 +25,18 @@ struct State {
     is_wiped: bool,
     /// The keys and values that were acknowledged before the wipe, and not written again after it.
     written: BTreeSet<(Option<Datum>, Datum)>,
-    survivor: Option<String>,
+    has_recorded_write: bool,
+    has_survivor: bool,
+}
+
+/// What the control has shown. It crosses a process boundary as a number.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WipeResult {
+    NothingSurvived,
+    /// A read after the wipe has returned a value from before it.
+    WriteSurvived,
+    /// The test has passed in spite of the wipe, and has recorded no write to judge that by.
+    Unnoticed,
 }
 
 /// The value that a request stores.
@@ -64,16 +74,23 @@ impl WipeControl {
         let mut state = self.0.lock();
         let key = request.key.clone();
         match value_of(request) {
-            Some(value) if !state.is_wiped => _ = state.written.insert((key, value.clone())),
+            Some(value) if !state.is_wiped => {
+                state.has_recorded_write = true;
+                state.written.insert((key, value.clone()));
+            }
             None if state.is_wiped && state.written.contains(&(key, output.clone())) => {
-                state.survivor.get_or_insert(request.describe_result(JepsenEventType::Ok, output));
+                state.has_survivor = true;
             }
             _ => {}
         }
     }
 
-    /// The first read that has returned a value from before the wipe.
-    pub fn survivor(&self) -> Option<String> {
-        self.0.lock().survivor.clone()
+    /// The result, if the run has passed.
+    pub fn result(&self) -> WipeResult {
+        match *self.0.lock() {
+            State { has_survivor: true, .. } => WipeResult::WriteSurvived,
+            State { is_wiped: true, has_recorded_write: false, .. } => WipeResult::Unnoticed,
+            _ => WipeResult::NothingSurvived,
+        }
     }
 }

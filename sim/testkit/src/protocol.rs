@@ -170,9 +170,7 @@ pub struct TestStatic {
 /// A change to the memory of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The [`TestStatic`] with this index is a cell that is set once, such as a `OnceLock`, and has been set.
-    Initialised(usize),
-    /// The [`TestStatic`] with this index has changed in another way.
+    /// The [`TestStatic`] with this index has changed.
     Static(usize),
     /// The value in an `Arc` that the closure has captured has changed.
     Captured,

@@ -11,6 +11,7 @@ pub(crate) mod caller;
 mod clocks;
 mod errno;
 mod files;
+pub(crate) mod fork;
 pub(crate) mod metadata;
 #[cfg(target_arch = "x86_64")]
 mod raw_syscalls;
@@ -36,7 +37,10 @@ use crate::net::descriptor::is_simulated_fd;
 pub(crate) fn activate(machine: &Machine) {
     if !caller::is_thread_of_run() {
         #[cfg(target_arch = "x86_64")]
-        raw_syscalls::trap_on_this_thread();
+        if let Err(error) = raw_syscalls::trap_on_this_thread() {
+            let text = format!("without seccomp, a raw syscall can change a real file: {error}");
+            machine.host.note(host::NoteKind::Warning, &text);
+        }
         caller::mark_thread_of_run();
     }
     clocks::check_linked(machine);

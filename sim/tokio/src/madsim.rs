@@ -50,11 +50,17 @@ pub mod runtime {
             F: Future<Output: TestOutput> + 'static,
         {
             let network = self.0.config.net;
+            let limit = self.0.time_limit.unwrap_or(TIME_LIMIT);
             let script = move |_| {
                 NetSim::current().update_config(|config| config.clone_from(&network));
-                async move { test().await.into_result() }
+                async move {
+                    let output = ::madsim::time::timeout(limit, test()).await;
+                    output
+                        .unwrap_or_else(|_| panic!("time limit exceeded: {limit:?}"))
+                        .into_result()
+                }
             };
-            Sim::new().script(script).duration(self.0.time_limit.unwrap_or(TIME_LIMIT)).run();
+            Sim::new().script(script).duration(limit).run();
             TestOutput::passed()
         }
     }

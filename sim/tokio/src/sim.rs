@@ -86,8 +86,9 @@ impl Sim {
     }
 
     /// Adds a client, on a separate host. It runs repeatedly while faults are injected, and may
-    /// return errors then. It must succeed after the faults are healed, and again after all hosts
-    /// have lost power, when [`Client::after`] tells it to read back. A panic always fails the test.
+    /// return errors then. After the faults are healed, it must get a write acknowledged, or succeed
+    /// if it records none. It must succeed after all hosts have lost power, when [`Client::after`]
+    /// tells it to read back. A panic always fails the test.
     #[track_caller]
     pub fn client<F>(self, work: impl Fn(Client) -> F + Send + Sync + 'static) -> Sim
     where

@@ -9,6 +9,8 @@ use wavetank_tokio::net::{TcpListener, TcpStream};
 use wavetank_tokio::sim::{Client, Result, Sim};
 use wavetank_tokio::sync::Mutex;
 
+use crate::support::assert_fails;
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Bug {
     None,
@@ -96,4 +98,20 @@ pub async fn client(client: Client) -> Result {
 
 pub fn server(bug: Bug) -> Sim {
     Sim::new().host("server", move |_| serve(bug))
+}
+
+#[test]
+fn operations_of_one_client_may_overlap() {
+    let sim = |value: &'static str| {
+        server(Bug::None).seeds(0..1).script(move |it| async move {
+            it.invoke_write("a", "1").ok();
+            let (a, b) = (it.invoke_read("a"), it.invoke_read("b"));
+            drop(it.invoke_read("a"));
+            a.found(Some(value));
+            b.found(None);
+            Ok(())
+        })
+    };
+    sim("1").run();
+    assert_fails(sim("2"), &["read \"a\" -> \"2\""]);
 }

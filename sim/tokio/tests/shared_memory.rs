@@ -8,7 +8,7 @@ use wavetank_tokio::net::{TcpListener, TcpStream};
 use wavetank_tokio::sim::{Client, Result, Sim};
 use wavetank_tokio::time::sleep;
 
-use crate::register::{read, write};
+use crate::register::{Bug, read, server, write};
 use crate::support::{assert_fails, echo, ms, with_echo};
 
 thread_local! {
@@ -42,7 +42,7 @@ async fn client(client: Client) -> Result {
 fn data_that_survives_without_a_disk_is_no_proof_of_durability() {
     let sim = || Sim::new().host("server", |_| register_in_memory()).seeds(0..2);
     let with_client = || sim().client(client).without_default_faults();
-    assert_fails(with_client(), &["without any disk", "read \"register\"", "feature `sim`"]);
+    assert_fails(with_client(), &["without any disk", "feature `sim`"]);
     with_client().set("check.final_fault", "none").run();
     let scripted = sim().script(|cluster| async move {
         write(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
@@ -51,6 +51,26 @@ fn data_that_survives_without_a_disk_is_no_proof_of_durability() {
         read(&cluster, &mut TcpStream::connect("server:7000").await?).await
     });
     assert_fails(scripted, &["without any disk"]);
+}
+
+#[test]
+fn control_run_leaves_no_trace_in_captured_values() {
+    let losses = Arc::new(AtomicU64::new(0));
+    let count = losses.clone();
+    let sim = server(Bug::None).seeds(0..1).script(move |cluster| {
+        let count = count.clone();
+        async move {
+            write(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
+            cluster.power_loss("server");
+            cluster.restart("server").await;
+            let mut stream = TcpStream::connect("server:7000").await?;
+            stream.write_u64(0).await?;
+            count.fetch_add((stream.read_u64().await? == 0).into(), Relaxed);
+            Ok(())
+        }
+    });
+    sim.run();
+    assert_eq!(losses.load(Relaxed), 0);
 }
 
 #[test]

@@ -24,7 +24,7 @@ thread_local! {
 
 pub(super) fn on_change(host: &Host, statics: &TestStatics, change: Change) {
     let refuse = |what: &str| report_escape(format!("{}: {what}. {ADVICE}", host.name()));
-    let (Change::Initialised(index) | Change::Static(index)) = change else {
+    let Change::Static(index) = change else {
         return refuse("the closure has changed a value that it has captured in an `Arc`");
     };
     let Some(changed) = statics.all.get(index) else { return };
@@ -35,12 +35,10 @@ pub(super) fn on_change(host: &Host, statics: &TestStatics, change: Change) {
     let has_several_writers = FIRST_WRITERS.with_borrow_mut(|writers| {
         writers.entry(index).or_insert_with(|| host.name().to_string()) != host.name()
     });
-    // A cell that is set once is usually a configuration, and a static that only one closure can name
-    // is usually that closure's counter.
-    let is_shared = changed.has_several_users || has_several_writers && !changed.is_in_closure;
-    if is_shared && change != Change::Initialised(index) {
+    // A static that only one closure can name is usually that closure's counter.
+    if changed.has_several_users || has_several_writers && !changed.is_in_closure {
         refuse(&format!("the test has changed its `static` {name}"));
-    } else if changed.has_several_users || has_several_writers {
+    } else if has_several_writers {
         let text = format!(
             "each process has its own {name}, so a check of that `static` sees one host only; if \
              that is intended, call `Sim::allow_unshared_state`"

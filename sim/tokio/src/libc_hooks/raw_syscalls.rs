@@ -97,7 +97,7 @@ const TRAPPED: &[(&[c_long], Effect)] = &[
 const OPEN_HOW: usize = usize::MAX;
 
 /// The filter stays until the thread ends, and the threads of control runs inherit it.
-pub(super) fn trap_on_this_thread() {
+pub(super) fn trap_on_this_thread() -> seccompiler::Result<()> {
     static PROGRAM: OnceLock<BpfProgram> = OnceLock::new();
     let program = PROGRAM.get_or_init(|| {
         // SAFETY: a zeroed `sigaction` is valid, and the handler has the signature of `SA_SIGINFO`.
@@ -109,7 +109,7 @@ pub(super) fn trap_on_this_thread() {
         }
         compile().expect("the rules are valid")
     });
-    _ = seccompiler::apply_filter(program);
+    seccompiler::apply_filter(program)
 }
 
 fn compile() -> Result<BpfProgram, seccompiler::BackendError> {

@@ -103,7 +103,7 @@ pub(crate) fn duplicate(fd: RawFd) -> io::Result<RawFd> {
     Ok(insert(find(fd)?.description.clone()))
 }
 
-/// Does nothing for a descriptor that is not open, such as one that has outlived its run.
+/// Does nothing for a descriptor that is not open, as on a thread without a run.
 pub(crate) fn close(fd: RawFd) {
     // The socket is dropped only once the table is free again.
     drop(TABLE.try_with(|table| table.borrow_mut().remove(&fd)));

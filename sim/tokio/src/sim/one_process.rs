@@ -4,8 +4,10 @@
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Once};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use events::{HistoryEvent, ProgramEvent, ReplyEvent, RoleEvent};
@@ -115,6 +117,10 @@ impl Mode for OneProcess {
         Arc::new(Client { closures: self.closures.clone(), machine })
     }
 
+    fn client_pause_ms(&self) -> (u64, u64) {
+        (10, 100)
+    }
+
     fn lacks(&self, facility: Facility) -> Option<String> {
         let what = match facility {
             Facility::Threads => "threads",
@@ -126,6 +132,10 @@ impl Mode for OneProcess {
 
     fn shares_memory(&self) -> bool {
         true
+    }
+
+    fn run_isolated(&self, work: &dyn Fn() -> u8, timeout: Duration) -> io::Result<Option<u8>> {
+        libc_hooks::fork::run_in_copy(work, timeout)
     }
 
     fn nondeterminism_advice(&self) -> String {
@@ -169,7 +179,7 @@ impl OneProcess {
         let main = move || without_panic_hook(closures.call(assignment, boot.clone(), pause), boot);
         tokio::select! {
             biased;
-            () = killed(&machine) => Ok(()),
+            () = when_woken(killed(&machine)) => Ok(()),
             result = run_main(machine.clone(), main) => result.map_err(|error| io::Error::other(error.0)),
         }
     }
@@ -193,6 +203,29 @@ async fn without_panic_hook<F: Future>(main: F, boot: Arc<ServerBoot>) -> F::Out
             is_starting = boot.port_count() == 0;
         }
         poll
+    })
+    .await
+}
+
+/// Polls `future` only after it has been woken, and not in each turn of the runtime next to it.
+async fn when_woken<F: Future>(future: F) -> F::Output {
+    struct Flag(AtomicBool, Waker);
+
+    impl Wake for Flag {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Relaxed);
+            self.1.wake_by_ref();
+        }
+    }
+
+    let mut future = pin!(future);
+    let mut flag: Option<Arc<Flag>> = None;
+    poll_fn(|cx| {
+        if flag.as_ref().is_some_and(|it| !it.0.load(Relaxed) && it.1.will_wake(cx.waker())) {
+            return Poll::Pending;
+        }
+        let new = flag.insert(Arc::new(Flag(false.into(), cx.waker().clone())));
+        future.as_mut().poll(&mut Context::from_waker(&new.clone().into()))
     })
     .await
 }

@@ -42,7 +42,7 @@ pub(super) fn run(spec: Spec, closures: Closures) {
         invocation: invocation::of_this_test(),
         command,
         variables: test.variables(Role::Host),
-        module: own_module(&test.test),
+        module: own_module(&test.test, Location::caller().file()),
     };
     match ask_simulator(&description) {
         Ok(Ok(summary)) => print!("{summary}"),
@@ -74,12 +74,15 @@ fn fingerprint(spec: &Spec, closures: &Closures) -> u64 {
 }
 
 /// The module that has the test's own code: an integration test's crate, or the module of a unit test.
-fn own_module(test: &str) -> String {
+fn own_module(test: &str, file: &str) -> String {
     let crate_name = invocation::binary_name().replace('-', "_");
-    if invocation::is_integration_test() || test.is_empty() {
-        return crate_name;
+    let is_outside_sources = !file.split('/').any(|directory| directory == "src");
+    match test.rsplit_once("::") {
+        Some((module, _)) if !is_outside_sources && !invocation::is_integration_test() => {
+            format!("{crate_name}::{module}")
+        }
+        _ => crate_name,
     }
-    format!("{crate_name}::{}", test.rsplit_once("::").map_or(test, |(module, _)| module))
 }
 
 /// The simulator's warnings go straight to the terminal, which shows them even if the test passes.

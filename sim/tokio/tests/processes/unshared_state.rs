@@ -59,9 +59,34 @@ fn captured_value_that_changes_is_an_error() {
 }
 
 #[test]
+fn captured_value_behind_further_pointers_is_an_error() {
+    let flags = Arc::new(Mutex::new(vec![false; 3]));
+    let context = Arc::new((7_777u64, flags));
+    let main = move |host: Host| {
+        context.1.lock().unwrap()[host.id as usize] = true;
+        async {}
+    };
+    assert_fails(on_two_hosts(main), &["captured in an `Arc`"]);
+}
+
+#[test]
+fn lazy_static_that_changes_as_it_is_initialised_is_an_error() {
+    static TERMS: LazyLock<Mutex<Vec<u64>>> = LazyLock::new(Mutex::default);
+    let main = |host: Host| async move { TERMS.lock().unwrap().push(host.id) };
+    assert_fails(on_two_hosts(main), &["`static` TERMS"]);
+}
+
+#[test]
+fn script_that_exits_has_not_passed() {
+    let sim = Sim::new().hosts(1, |_| std::future::pending::<()>()).seeds(0..1);
+    assert_fails(sim.script(|_| async { std::process::exit(0) }), &["exit(0)"]);
+}
+
+#[test]
 fn constants_and_private_counters_are_no_error() {
     static LOGGER: Once = Once::new();
     static PEERS: LazyLock<Vec<u64>> = LazyLock::new(|| vec![1, 2]);
+    LazyLock::force(&PEERS);
     let config = Arc::new(vec!["a".to_string()]);
     let main = move |_| {
         let config = config.clone();

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use host::Mutex;
 
@@ -55,6 +56,15 @@ impl Listener {
         let peer = SocketAddr::new(peer_ip, peer_port);
         let local = SocketAddr::new(source_ip(machine, peer_ip), address.port());
         Ok(TcpStream::new(machine, Connection::new(machine, id, local, peer, *self.options.lock())))
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        // Linux resets the connections that were not accepted.
+        if let Some(stream) = self.next.lock().take() {
+            stream.shared.options.lock().linger = Some(Duration::ZERO);
+        }
     }
 }
 

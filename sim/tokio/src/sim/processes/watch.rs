@@ -21,6 +21,8 @@ const VALUE_BYTES_MIN: usize = 2 * WORD;
 const VALUE_BYTES_MAX: usize = 1_024;
 /// No test has more references to an `Arc` before its `Sim` runs.
 const REFERENCES_MAX: usize = 4_096;
+/// The most blocks that are watched behind one static or closure, because each poll compares them.
+const BLOCKS_MAX: usize = 32;
 
 thread_local! {
     /// The address of this thread's copy of the executable's thread-local storage.
@@ -28,84 +30,77 @@ thread_local! {
 }
 
 pub(super) struct Watch {
-    statics: Vec<TestStatic>,
-    load_address: usize,
-    /// The values of the captured `Arc`s, which `_closure` keeps alive.
-    captured: Vec<Range<usize>>,
+    /// With offsets into a thread's storage.
+    thread_locals: Vec<(Range<usize>, Change)>,
+    /// The memory of each static and of the closure, and then the blocks that it leads to.
+    trees: Vec<(Vec<Range<usize>>, Change)>,
+    /// It keeps the blocks of the closure alive.
     _closure: Option<Arc<dyn Send + Sync>>,
-    /// What each region has had when it was last compared, by its address. `None` once it has been
-    /// reported for good.
+    /// What each region has had at first, by its address. `None` once its tree has been reported.
     contents: Mutex<BTreeMap<usize, Option<Vec<u8>>>>,
 }
 
 impl Watch {
     pub fn new(statics: Vec<TestStatic>, closure: Option<Arc<dyn Send + Sync>>) -> Watch {
-        Watch {
-            statics,
-            load_address: executable().0,
-            captured: closure.as_deref().map_or(Vec::new(), captured_values),
-            _closure: closure,
-            contents: Mutex::default(),
+        let load_address = executable().0;
+        let (mut thread_locals, mut roots) = (Vec::new(), Vec::new());
+        for (index, TestStatic { offset, len, is_thread_local }) in statics.into_iter().enumerate()
+        {
+            let (list, start) = if is_thread_local {
+                (&mut thread_locals, offset)
+            } else {
+                (&mut roots, load_address + offset)
+            };
+            list.push((start..start + len, Change::Static(index)));
         }
+        if let Some(closure) = closure.as_deref().filter(|it| size_of_val(*it) > 0) {
+            let start = std::ptr::from_ref(closure).cast::<u8>().expose_provenance();
+            roots.push((start..start + size_of_val(closure), Change::Captured));
+        }
+        let heap = Heap(if roots.is_empty() { Vec::new() } else { writable_mappings() });
+        let trees = roots.into_iter().map(|(root, change)| (heap.tree_of(root), change)).collect();
+        Watch { thread_locals, trees, _closure: closure, contents: Mutex::default() }
     }
 
     /// The changes since the last call. A thread's first call only records its thread-locals.
     pub fn take_changes(&self) -> Vec<Change> {
-        if self.statics.is_empty() && self.captured.is_empty() {
+        if self.thread_locals.is_empty() && self.trees.is_empty() {
             return Vec::new();
         }
         let tls_address = TLS_ADDRESS.with(|address| *address.get_or_init(|| executable().1));
-        let statics = self.statics.iter().enumerate().map(|(index, it)| {
-            let start =
-                it.offset + if it.is_thread_local { tls_address } else { self.load_address };
-            (start..start + it.len, Change::Static(index))
-        });
-        let captured = self.captured.iter().map(|value| (value.clone(), Change::Captured));
         let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
-        let compare = |(region, change): (Range<usize>, Change)| {
-            // SAFETY: it is a symbol of the executable, or it is in the block of a live `Arc`.
-            let now = unsafe { read(region.clone()) };
-            let known = contents.entry(region.start).or_insert_with(|| Some(now.clone()));
-            let before = known.take_if(|before| *before != now)?;
-            match (change, once_state(&before, &now)) {
-                (Change::Static(_), Some(OnceState::Running)) => *known = Some(before),
-                (Change::Static(index), Some(OnceState::Complete)) => {
-                    *known = Some(now);
-                    // A bare `Once` has no value that hosts could share.
-                    return (region.len() > size_of::<Once>())
-                        .then_some(Change::Initialised(index));
-                }
-                _ => return Some(change),
+        let mut has_changed = |tree: &[Range<usize>]| {
+            if contents.get(&tree[0].start).is_some_and(Option::is_none) {
+                return false;
             }
-            None
+            let is_changed = tree.iter().any(|region| {
+                // SAFETY: it is a symbol of the executable, the closure, or a block that an earlier
+                // region of the tree, which has not changed, still owns.
+                let now = unsafe { read(region.clone()) };
+                let known = contents.entry(region.start).or_insert_with(|| Some(now.clone()));
+                known.as_ref().is_some_and(|before| *before != now && !is_bare_once(before))
+            });
+            if is_changed {
+                contents.insert(tree[0].start, None);
+            }
+            is_changed
         };
-        statics.chain(captured).filter_map(compare).collect()
+        let mut changes = Vec::new();
+        for (Range { start, end }, change) in &self.thread_locals {
+            let region = tls_address + start..tls_address + end;
+            changes.extend(has_changed(&[region]).then_some(*change));
+        }
+        changes.extend(self.trees.iter().filter(|(tree, _)| has_changed(tree)).map(|it| it.1));
+        changes
     }
 }
 
-enum OnceState {
-    Running,
-    Complete,
-}
-
-/// How far the `Once` in a `OnceLock` or a `LazyLock` has got, if `before` has a new one and `now`
-/// has not.
-fn once_state(before: &[u8], now: &[u8]) -> Option<OnceState> {
-    let bytes_of = |once: &Once| {
-        let address = std::ptr::from_ref(once).expose_provenance();
-        // SAFETY: that is the memory of `once`.
-        unsafe { read(address..address + size_of::<Once>()) }
-    };
+/// A `Once`, as for a logger, has no value that hosts could share.
+fn is_bare_once(initial_bytes: &[u8]) -> bool {
     let once = Once::new();
-    let new = bytes_of(&once);
-    let mut running = Vec::new();
-    once.call_once(|| running = bytes_of(&once));
-    let complete = bytes_of(&once);
-    let mut words = before.chunks(new.len()).zip(now.chunks(new.len()));
-    words.find_map(|(before, now)| {
-        let state = if now == complete { OnceState::Complete } else { OnceState::Running };
-        (before == new && (now == complete || now == running)).then_some(state)
-    })
+    let address = std::ptr::from_ref(&once).expose_provenance();
+    // SAFETY: that is the memory of `once`.
+    initial_bytes == unsafe { read(address..address + size_of::<Once>()) }
 }
 
 /// # Safety
@@ -141,36 +136,67 @@ fn executable() -> (usize, usize) {
     addresses
 }
 
-/// Finds the `Arc`s in a closure as a conservative garbage collector would: a word that points to two
-/// small reference counts in writable memory. Their values can change only through a lock or an atomic.
-fn captured_values(closure: &(dyn Send + Sync)) -> Vec<Range<usize>> {
-    let words = |bytes: Vec<u8>| -> Vec<usize> {
-        bytes.as_chunks().0.iter().map(|word| usize::from_ne_bytes(*word)).collect()
-    };
-    let start = std::ptr::from_ref(closure).cast::<u8>().expose_provenance();
-    // SAFETY: that is the memory of `closure`.
-    let pointers = words(unsafe { read(start..start + size_of_val(closure)) });
-    let mappings = if pointers.is_empty() { Vec::new() } else { writable_mappings() };
-    let value_of = |pointer: usize| {
-        let mapping =
-            mappings.iter().find(|it| it.contains(&pointer) && pointer.is_multiple_of(WORD))?;
+/// The writable mappings, in which it finds `Arc`s and `Vec`s as a conservative garbage collector would.
+struct Heap(Vec<Range<usize>>);
+
+impl Heap {
+    /// `root`, which must be readable, and the blocks that it leads to. Each follows its owner.
+    fn tree_of(&self, root: Range<usize>) -> Vec<Range<usize>> {
+        let mut tree = vec![root];
+        let mut next = 0;
+        while let Some(region) = tree.get(next).filter(|it| it.start.is_multiple_of(WORD)) {
+            // SAFETY: it is the root, or it is in a mapping.
+            let words = unsafe { read_words(region.clone()) };
+            let arcs = words.iter().filter_map(|pointer| self.value_of_arc(*pointer));
+            let vecs = words.windows(3).filter_map(|it| self.items_of_vec(it[0], it[1], it[2]));
+            for block in arcs.chain(vecs) {
+                if tree.len() <= BLOCKS_MAX && tree.iter().all(|it| it.start != block.start) {
+                    tree.push(block);
+                }
+            }
+            next += 1;
+        }
+        tree
+    }
+
+    /// The length of the block at `pointer` if it is glibc's and small, and its first two words.
+    fn block_at(&self, pointer: usize) -> Option<(Option<usize>, [usize; 2])> {
+        let mapping = self.0.iter().find(|it| it.contains(&pointer))?;
         let header = pointer.checked_sub(WORD).filter(|it| mapping.contains(it))?;
-        let value = pointer + 2 * WORD;
-        let room = mapping.end.checked_sub(value).filter(|room| *room >= VALUE_BYTES_MIN)?;
-        // SAFETY: the words are in a mapping.
-        let [chunk_size, strong, weak] = words(unsafe { read(header..value) })[..] else {
+        let room = mapping.end - pointer;
+        if !pointer.is_multiple_of(WORD) || room < 2 * WORD + VALUE_BYTES_MIN {
             return None;
-        };
+        }
+        // SAFETY: the words are in a mapping.
+        let words = unsafe { read_words(header..pointer + 2 * WORD) };
         // glibc stores the size of a block before it, with flags in the low bits and one word of overhead.
-        let len = (chunk_size & !0b111).saturating_sub(3 * WORD);
-        let is_glibc_block = chunk_size & 0b1010 == 0 && len <= VALUE_BYTES_MAX.min(room);
-        let len = if is_glibc_block && len > 0 { len } else { VALUE_BYTES_MIN };
-        [strong, weak]
-            .iter()
-            .all(|count| (1..REFERENCES_MAX).contains(count))
-            .then(|| value..value + len)
-    };
-    pointers.into_iter().filter_map(value_of).collect()
+        let len = (words[0] & !0b111).saturating_sub(WORD);
+        let is_glibc_block =
+            words[0] & 0b1010 == 0 && (3 * WORD..=VALUE_BYTES_MAX.min(room)).contains(&len);
+        Some((is_glibc_block.then_some(len), [words[1], words[2]]))
+    }
+
+    /// An `Arc` points to two small reference counts.
+    fn value_of_arc(&self, pointer: usize) -> Option<Range<usize>> {
+        let (len, counts) = self.block_at(pointer)?;
+        let end = pointer + len.unwrap_or(2 * WORD + VALUE_BYTES_MIN);
+        let is_arc = counts.iter().all(|count| (1..REFERENCES_MAX).contains(count));
+        is_arc.then_some(pointer + 2 * WORD..end)
+    }
+
+    /// A `Vec` has these three words, in this order.
+    fn items_of_vec(&self, capacity: usize, pointer: usize, len: usize) -> Option<Range<usize>> {
+        let bytes = self.block_at(pointer)?.0?;
+        (1 <= len && len <= capacity && capacity <= bytes).then_some(pointer..pointer + bytes)
+    }
+}
+
+/// # Safety
+/// The addresses are readable.
+unsafe fn read_words(region: Range<usize>) -> Vec<usize> {
+    // SAFETY: the caller guarantees it.
+    let bytes = unsafe { read(region) };
+    bytes.as_chunks().0.iter().map(|word| usize::from_ne_bytes(*word)).collect()
 }
 
 fn writable_mappings() -> Vec<Range<usize>> {
