@@ -12,21 +12,37 @@ const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// Dependencies that only some crates may have, and the directories of those crates.
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
     (&["madsim"], &["sim/seed", "sim/tokio"]),
-    (&["seed"], &["sim/runner", "sim/checks", "workloads", "faults", "sim/catalog", "sim/tokio"]),
+    (
+        &["seed"],
+        &[
+            "sim/runner",
+            "sim/checks",
+            "workloads",
+            "faults",
+            "sim/catalog",
+            "sim/harness",
+            "sim/tokio",
+        ],
+    ),
     (&["filesystem"], &["sim/seed", "sim/images", "sim/programs", "sim/runner", "sim/tokio"]),
-    (&["programs"], &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli"]),
+    (
+        &["programs"],
+        &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli", "sim/harness"],
+    ),
     (&["images"], &["sim/programs"]),
     (&["compose"], &["sim/runner"]),
-    (&["runner"], &["sim/kernel", "sim/report", "sim/tokio"]),
+    (&["runner"], &["sim/kernel", "sim/report", "sim/harness"]),
     (&["kernel"], &["sim/tune", "sim/reproduce", "sim/cli"]),
-    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli", "sim/tokio"]),
+    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli", "sim/harness"]),
     (&["tune", "reproduce"], &["sim/cli"]),
     (&["clap"], &["sim/cli", "nodes"]),
     (
         &["raft-driver", "store", "broker", "grid", "elector"],
         &["nodes", "sim/checks", "workloads", "sim/catalog"],
     ),
-    (&["checks", "workloads", "faults"], &["sim/catalog", "sim/tokio"]),
+    (&["checks", "workloads", "faults"], &["sim/catalog", "sim/harness"]),
+    (&["harness"], &["sim/cli", "sim/tokio"]),
+    (&["testkit"], &["sim/harness", "sim/tokio"]),
     (&["cli", "catalog"], &[]),
 ];
 
