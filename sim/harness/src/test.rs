@@ -269,7 +269,7 @@ fn sweep(
     let on_failure = failed.clone();
     // Results are reported in order, so the lowest failing seed is found whatever the timing.
     let observer = move |event: SweepEvent<'_>| {
-        if let SweepEvent::NextSeedResult { .. } = event {
+        if let SweepEvent::Progress { .. } = event {
             progress.count_run();
         }
         if let SweepEvent::NextSeedResult { result, .. } = event

@@ -16,68 +16,47 @@
 //!
 //! [`Sim`]: crate::sim::Sim
 
+use std::fmt::Debug;
+use std::time::Duration;
+
 pub use ::madsim::*;
+pub use wavetank_tokio_macros::test;
 
-/// madsim's runtime, with another `Builder`.
-pub mod runtime {
-    use std::fmt::Debug;
-    use std::time::Duration;
+use crate::sim::{HostResult, Sim};
 
-    use ::madsim::net::NetSim;
-    pub use ::madsim::runtime::*;
+/// The virtual time that a test may take, unless `MADSIM_TEST_TIME_LIMIT` says otherwise.
+const TIME_LIMIT: Duration = Duration::from_secs(3_600);
 
-    use crate::sim::{HostResult, Sim};
-
-    /// The virtual time that a test may take, unless `MADSIM_TEST_TIME_LIMIT` says otherwise.
-    const TIME_LIMIT: Duration = Duration::from_secs(3_600);
-
-    /// What `#[madsim::test]` expands to.
-    pub struct Builder(::madsim::runtime::Builder);
-
-    impl Builder {
-        /// Reads madsim's variables, except `MADSIM_TEST_JOBS` and `MADSIM_ALLOW_SYSTEM_THREAD`.
-        pub fn from_env() -> Builder {
-            Builder(::madsim::runtime::Builder::from_env())
+/// What `#[madsim::test]` expands to. It reads madsim's variables, except `MADSIM_TEST_JOBS` and
+/// `MADSIM_ALLOW_SYSTEM_THREAD`.
+#[doc(hidden)]
+#[track_caller]
+pub fn run_as_sim<F: Future<Output: TestOutput> + 'static>(test: fn() -> F) -> F::Output {
+    let settings = runtime::Builder::from_env();
+    let (network, limit) = (settings.config.net, settings.time_limit.unwrap_or(TIME_LIMIT));
+    let script = move |_| {
+        net::NetSim::current().update_config(|config| config.clone_from(&network));
+        async move {
+            let output = time::timeout(limit, test()).await;
+            output.unwrap_or_else(|_| panic!("time limit exceeded: {limit:?}")).into_result()
         }
+    };
+    Sim::new().script(script).duration(limit).run();
+    TestOutput::passed()
+}
 
-        /// Runs `test` as the script of a `Sim` without hosts.
-        ///
-        /// # Panics
-        /// If a seed fails.
-        #[track_caller]
-        pub fn run<F>(self, test: fn() -> F) -> F::Output
-        where
-            F: Future<Output: TestOutput> + 'static,
-        {
-            let network = self.0.config.net;
-            let limit = self.0.time_limit.unwrap_or(TIME_LIMIT);
-            let script = move |_| {
-                NetSim::current().update_config(|config| config.clone_from(&network));
-                async move {
-                    let output = ::madsim::time::timeout(limit, test()).await;
-                    output
-                        .unwrap_or_else(|_| panic!("time limit exceeded: {limit:?}"))
-                        .into_result()
-                }
-            };
-            Sim::new().script(script).duration(limit).run();
-            TestOutput::passed()
-        }
-    }
+/// What a test may return: `()` or `Result<(), E>`.
+pub trait TestOutput: HostResult {
+    #[doc(hidden)]
+    fn passed() -> Self;
+}
 
-    /// What a test may return: `()` or `Result<(), E>`.
-    pub trait TestOutput: HostResult {
-        #[doc(hidden)]
-        fn passed() -> Self;
-    }
+impl TestOutput for () {
+    fn passed() {}
+}
 
-    impl TestOutput for () {
-        fn passed() {}
-    }
-
-    impl<E: Debug> TestOutput for Result<(), E> {
-        fn passed() -> Self {
-            Ok(())
-        }
+impl<E: Debug> TestOutput for Result<(), E> {
+    fn passed() -> Self {
+        Ok(())
     }
 }

@@ -52,6 +52,12 @@ async fn nodes_stop_with_the_test() -> std::io::Result<()> {
     Ok(())
 }
 
+#[madsim::test]
+#[should_panic(expected = "simulation test failed")]
+async fn attribute_runs_a_sim_and_not_madsim_alone() {
+    panic!("a failure")
+}
+
 #[test]
 fn panic_on_a_node_fails() {
     let sim = Sim::new().script(|_| async {
