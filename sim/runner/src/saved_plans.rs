@@ -656,7 +656,9 @@ mod tests {
             |line: &str| Some(line.split_once("{ path = \"")?.1.split('"').next()?.to_string());
         let paths: Vec<String> = manifest.lines().filter_map(path).collect();
         assert!(paths.len() >= 8, "{paths:?}");
-        let tools = ["sim/cli", "sim/report", "sim/tune", "sim/reproduce"];
+        // Those of `Sim` affect only users' tests, which have no plans in this repository.
+        let of_sim = ["sim/testkit", "sim/harness", "sim/tokio-macros"];
+        let tools = [&["sim/cli", "sim/report", "sim/tune", "sim/reproduce"][..], &of_sim].concat();
         for path in paths.iter().filter(|path| !tools.contains(&path.as_str())) {
             assert!(
                 HASHED_SOURCE_DIRS.iter().any(|dir| Path::new(path).starts_with(dir)),

@@ -6,17 +6,22 @@ use std::cell::RefCell;
 use madsim::runtime::Handle;
 use madsim::task::NodeId;
 
-use crate::panics::is_node_code_running;
-
 thread_local! {
     static CREATED_NODES: RefCell<Vec<NodeId>> = const { RefCell::new(Vec::new()) };
 }
 
 /// madsim reports every new node, including those of the executor.
 pub(crate) fn on_create_node(node: NodeId) {
-    if is_node_code_running() {
-        CREATED_NODES.with_borrow_mut(|nodes| nodes.push(node));
-    }
+    CREATED_NODES.with_borrow_mut(|nodes| nodes.push(node));
+}
+
+/// Runs `create`, whose nodes are the simulator's own. Who is running does not tell them apart,
+/// because madsim may poll a spawned task while the executor sets up its nodes.
+pub(crate) fn exclude<T>(create: impl FnOnce() -> T) -> T {
+    let count = CREATED_NODES.with_borrow(Vec::len);
+    let result = create();
+    CREATED_NODES.with_borrow_mut(|nodes| nodes.truncate(count));
+    result
 }
 
 pub(crate) fn are_any() -> bool {

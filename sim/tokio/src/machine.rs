@@ -220,7 +220,7 @@ impl Machine {
     /// the simulator, whose logs are not about certificates.
     pub fn suspect_certificate(&self) {
         if let Some(now) = self.clocks.read(StdClock::Realtime) {
-            self.host.note(host::NoteKind::Hint, &certificate_hint(Wall(nanos(now))));
+            self.host.note(host::NoteKind::Hint, &certificate_hint(Wall(nanos(now)).date()));
         }
     }
 

@@ -1,7 +1,5 @@
 //! Explains a certificate that is rejected because of the simulated date.
 
-use crate::Wall;
-
 /// What OpenSSL, GnuTLS, rustls, Go and Java say about a certificate's period of validity, and what
 /// OpenSSL's clients say if they leave out the reason.
 const COMPLAINTS: [&str; 7] = [
@@ -24,9 +22,8 @@ pub fn rejects_certificate(text: &str) -> bool {
         }
 }
 
-/// The hint for such an error on a host whose clock shows `now`.
-pub fn certificate_hint(now: Wall) -> String {
-    let (year, month, day) = now.date();
+/// The hint for such an error on a host whose clock shows this date.
+pub fn certificate_hint((year, month, day): (u64, u64, u64)) -> String {
     format!(
         "a certificate was rejected, and the simulated date is {year}-{month:02}-{day:02}. If the \
          certificate is not valid then, set the scenario's key `date`, as with `--set \

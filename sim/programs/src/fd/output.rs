@@ -104,7 +104,7 @@ impl Output {
         let (pid, tid) = pending.writer;
         self.log.write(self.source, pid, tid, line.text);
         if rejects_certificate(line.text) {
-            self.host.note(NoteKind::Hint, &certificate_hint(self.host.clock().wall()));
+            self.host.note(NoteKind::Hint, &certificate_hint(self.host.clock().wall().date()));
         }
         let is_consumed = self.listener.as_ref().is_some_and(|listener| listener(line));
         if !is_consumed && !line.text.is_empty() {

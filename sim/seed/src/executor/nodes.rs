@@ -19,7 +19,7 @@ const FS_SIM_HASH_KEYS: usize = 2;
 /// Creates a madsim node. All nodes have the same name, because madsim returns it from
 /// `gethostname` and the first node exists before its host is known.
 pub(super) fn create_madsim_node(runtime: &Runtime) -> NodeHandle {
-    runtime.create_node().name("wavetank").build()
+    crate::created_nodes::exclude(|| runtime.create_node().name("wavetank").build())
 }
 
 /// Kills the tasks of a madsim node and closes its sockets. It stays usable, and keeps its files.

@@ -375,7 +375,7 @@ fn run_on_this_thread(
     host::crc::enable_checksum_cache();
     let seed = streams.schedule_seed(options.weave);
     let runtime = Runtime::with_seed_and_config(seed, madsim::Config::default());
-    runtime.add_simulator::<MadsimPlugin>();
+    crate::created_nodes::exclude(|| runtime.add_simulator::<MadsimPlugin>());
     let tokio_runtime = tokio_rng::build_seeded_runtime(seed);
     let main = async {
         let before = hash_keys_fingerprint();

@@ -96,7 +96,7 @@ pub(super) fn build_outcome(
     }
     let mistakes = evidence.test_mistake.iter().map(|mistake| &mistake.text);
     if violations.iter().map(|it| &it.text).chain(mistakes).any(|text| rejects_certificate(text)) {
-        let hint = certificate_hint(Wall(world.clocks.true_wall_ns(virtual_ns)));
+        let hint = certificate_hint(Wall(world.clocks.true_wall_ns(virtual_ns)).date());
         if evidence.notes.iter().all(|note| note.text != hint) {
             evidence.notes.push(RunNote::new(NoteKind::Hint, virtual_ns, "", hint));
         }
