@@ -2,6 +2,7 @@
 //! test up to its `Sim`, and then asks the control device which closure to call.
 
 mod guest;
+mod hidden_variables;
 mod test_statics;
 mod unshared_state;
 
@@ -49,6 +50,13 @@ pub fn serve(version: u32) -> Result<String, Error> {
 
     let ProcessTest { spec, invocation, command, variables, module } = test;
     let executable = command.first().ok_or_else(|| Error::usage("the test has no command"))?;
+    for name in hidden_variables::named_in(executable) {
+        eprintln!(
+            "\n{}: warning: the hosts and clients do not see the environment variable {name}, which \
+             the test's executable names. If it selects what is tested, read it with `option_env!`",
+            invocation.name
+        );
+    }
     let statics = (!spec.allows_unshared_state).then(|| TestStatics::find(executable, &module));
     let command = shlex::try_join(command.iter().map(String::as_str));
     let mode = Processes {
@@ -132,11 +140,12 @@ async fn boot(
     settings: Arc<GuestSettings>,
 ) -> io::Result<()> {
     let (boot, assignment) = ServerBoot::begin(&host, &members, &settings.names)?;
-    let guest = Guest::new(&host, settings, assignment, boot.clone(), Some(boot));
+    let guest = Guest::new(&host, settings, assignment, boot.clone(), Some(boot.clone()));
     let exit = guest.supervise(node_with_controller(host, node, members, guest.clone())).await;
     match guest.result() {
         Some(Err(RunError(why))) => Err(io::Error::other(why)),
-        _ => exit,
+        Some(Ok(())) => exit.inspect(|()| boot.on_return()),
+        None => exit,
     }
 }
 

@@ -3,11 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::{Context, Waker};
 
 use events::RoleEvent;
-use host::{Host, Members};
+use host::{Host, Members, NoteKind};
 use testkit::protocol::{Assignment, Link, Reply, Request, Role};
 
 use crate::names::HostNames;
@@ -42,6 +44,17 @@ impl ServerBoot {
         LATEST_BOOTS.with_borrow_mut(|boots| boots.insert(host.name().into(), boot.clone()));
         let role = Role::Host(number as usize);
         Ok((boot, Assignment { role, hosts: names.servers.clone(), number, run: 0, after: false }))
+    }
+
+    /// Records that the closure has returned `Ok`. Unless it was asked to stop, the rest of the test
+    /// may pass without this host.
+    pub fn on_return(&self) {
+        let stopping = pin!(self.host.stopping()).poll(&mut Context::from_waker(Waker::noop()));
+        if stopping.is_pending() {
+            let text = "a host's closure has returned, which ends its tasks and leaves it down; a \
+                        server must await them";
+            self.host.note(NoteKind::Warning, text);
+        }
     }
 
     /// Records that a socket has begun to listen on a port of the program's choice.

@@ -234,7 +234,7 @@ fn check_durability(
         }
         Ok(Some(code)) if code == WipeResult::Unnoticed as u8 && spec.client_count == 0 => eprint!(
             "\n{name}: warning: the test also passes if all disks are wiped while the hosts are \
-             down, so it proves no durability. {advice}"
+             down, so it proves no durability. That is expected if it reads nothing back. {advice}"
         ),
         Ok(_) => {}
         Err(error) => eprintln!(

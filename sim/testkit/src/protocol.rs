@@ -172,6 +172,6 @@ pub struct TestStatic {
 pub enum Change {
     /// The [`TestStatic`] with this index has changed.
     Static(usize),
-    /// The value in an `Arc` that the closure has captured has changed.
+    /// A value that the closure has captured has changed.
     Captured,
 }

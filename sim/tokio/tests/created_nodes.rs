@@ -65,13 +65,17 @@ fn panic_on_a_node_fails() {
             println!("about to fail");
             panic!("wrong sum")
         });
-        Ok(sleep(ms(10)).await)
+        sleep(ms(10)).await;
+        Ok(())
     });
     assert_fails(sim, &["a node of the test: wrong sum", "about to fail"]);
 }
 
 #[test]
 fn node_beside_hosts_is_refused_because_no_fault_would_reach_it() {
-    let sim = with_echo(|_| async { Ok(drop(Handle::current().create_node().build())) });
+    let sim = with_echo(|_| async {
+        drop(Handle::current().create_node().build());
+        Ok(())
+    });
     assert_fails(sim, &["no fault would reach that node", "only a script"]);
 }

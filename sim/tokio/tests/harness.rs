@@ -77,7 +77,10 @@ fn fixture_with_madsim_files() {
 fn fixture_weak() {
     let sim = || server(Bug::None).seeds(0..2);
     sim()
-        .client(|_| async { Ok(drop(wavetank_tokio::net::TcpStream::connect("n1:7000").await?)) })
+        .client(|_| async {
+            drop(wavetank_tokio::net::TcpStream::connect("n1:7000").await?);
+            Ok(())
+        })
         .run();
     sim()
         .client(|mut it| {

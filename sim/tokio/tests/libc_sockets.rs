@@ -29,7 +29,8 @@ fn real_tokio_transfers_data_under_the_default_faults() {
         let mut echoed = vec![0; data.len()];
         timeout(ms(2_000), reader.read_exact(&mut echoed)).await??;
         assert!(echoed == data);
-        Ok(sleep(ms(200)).await)
+        sleep(ms(200)).await;
+        Ok(())
     });
     sim.run();
 }
@@ -70,9 +71,12 @@ async fn observe_pairs() -> io::Result<Vec<String>> {
 #[test]
 fn socket_pairs_behave_like_real_ones() {
     let expected: &'static [String] = really(observe_pairs()).unwrap().leak();
-    with_echo(move |_| async move { Ok(assert_eq!(observe_pairs().await?, expected)) })
-        .seeds(0..2)
-        .run();
+    with_echo(move |_| async move {
+        assert_eq!(observe_pairs().await?, expected);
+        Ok(())
+    })
+    .seeds(0..2)
+    .run();
 }
 
 #[test]
@@ -105,7 +109,8 @@ fn keepalive_notices_a_host_without_power() {
         sleep(ms(10)).await;
         cluster.power_loss("server");
         let error = timeout(ms(10_000), stream.read_u8()).await?.unwrap_err();
-        Ok(assert_eq!(error.kind(), ErrorKind::TimedOut))
+        assert_eq!(error.kind(), ErrorKind::TimedOut);
+        Ok(())
     });
     sim.seeds(0..2).run();
 }

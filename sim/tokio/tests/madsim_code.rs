@@ -100,11 +100,18 @@ fn madsim_timers_agree_with_the_standard_clock_and_miss_clock_faults() {
         || Sim::new().host("server", |_| async { madsim::task::spawn(time_sleeps()).await });
     let drift = || Fault::new("clock_drift").on("server").set("by", "40%");
     for sim in [in_main as fn() -> Sim, in_task] {
-        let waits =
-            || sim().seeds(0..5).script(|_| async { Ok(tokio::time::sleep(ms(6_000)).await) });
+        let waits = || {
+            sim().seeds(0..5).script(|_| async {
+                tokio::time::sleep(ms(6_000)).await;
+                Ok(())
+            })
+        };
         waits().run();
         assert_fails(waits().fault(drift()), &["`clock_drift` fired in no seed"]);
-        let scripted = sim().script(move |cluster| async move { Ok(cluster.fault(drift())) });
+        let scripted = sim().script(move |cluster| async move {
+            cluster.fault(drift());
+            Ok(())
+        });
         assert_fails(scripted, &["a script's clock fault has missed"]);
     }
 }

@@ -25,7 +25,7 @@ thread_local! {
 pub(super) fn on_change(host: &Host, statics: &TestStatics, change: Change) {
     let refuse = |what: &str| report_escape(format!("{}: {what}. {ADVICE}", host.name()));
     let Change::Static(index) = change else {
-        return refuse("the closure has changed a value that it has captured in an `Arc`");
+        return refuse("the closure has changed a value that it has captured");
     };
     let Some(changed) = statics.all.get(index) else { return };
     let name = &changed.name;

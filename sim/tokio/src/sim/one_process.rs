@@ -176,11 +176,14 @@ impl OneProcess {
         let machine = Machine::new(host, environment, settings.crash_model, 0, Some(boot.clone()));
         libc_hooks::activate(&machine);
         machine.disk();
-        let main = move || without_panic_hook(closures.call(assignment, boot.clone(), pause), boot);
+        let link = boot.clone();
+        let main = move || without_panic_hook(closures.call(assignment, link.clone(), pause), link);
         tokio::select! {
             biased;
             () = when_woken(killed(&machine)) => Ok(()),
-            result = run_main(machine.clone(), main) => result.map_err(|error| io::Error::other(error.0)),
+            result = run_main(machine.clone(), main) => {
+                result.map(|()| boot.on_return()).map_err(|error| io::Error::other(error.0))
+            }
         }
     }
 }

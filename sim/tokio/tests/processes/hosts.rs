@@ -97,7 +97,10 @@ fn panic_in_main_always_fails() {
 
 #[test]
 fn error_of_main_fails_with_its_message() {
-    let sim = with_echo(|_| async { Ok(sleep(ms(1)).await) });
+    let sim = with_echo(|_| async {
+        sleep(ms(1)).await;
+        Ok(())
+    });
     assert_fails(sim.host("broken", |_| async { Err::<(), _>("no config") }), &["n2", "no config"]);
 }
 

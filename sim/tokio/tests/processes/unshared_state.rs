@@ -1,6 +1,7 @@
 //! A test that counts on memory that its hosts share must not pass.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex, Once};
 
@@ -13,7 +14,10 @@ where
     F: Future<Output: HostResult> + 'static,
 {
     let sim = Sim::new().hosts(2, main).seeds(0..1);
-    sim.script(|_| async { Ok(wavetank_tokio::time::sleep(ms(10)).await) })
+    sim.script(|_| async {
+        wavetank_tokio::time::sleep(ms(10)).await;
+        Ok(())
+    })
 }
 
 static LEADERS: Mutex<Vec<u64>> = Mutex::new(Vec::new());
@@ -55,7 +59,7 @@ fn captured_value_that_changes_is_an_error() {
         leaders.lock().unwrap().push(host.id);
         async {}
     };
-    assert_fails(on_two_hosts(main), &["captured in an `Arc`"]);
+    assert_fails(on_two_hosts(main), &["has captured"]);
 }
 
 #[test]
@@ -66,7 +70,21 @@ fn captured_value_behind_further_pointers_is_an_error() {
         context.1.lock().unwrap()[host.id as usize] = true;
         async {}
     };
-    assert_fails(on_two_hosts(main), &["captured in an `Arc`"]);
+    assert_fails(on_two_hosts(main), &["has captured"]);
+}
+
+#[test]
+fn captured_channel_is_an_error() {
+    let (violations, _receiver) = std::sync::mpsc::channel();
+    let main = move |host: Host| std::future::ready(violations.send(host.id));
+    assert_fails(on_two_hosts(main), &["has captured"]);
+}
+
+#[test]
+fn captured_reference_is_an_error() {
+    let count: &AtomicU64 = Box::leak(Box::default());
+    let main = move |_| async move { _ = count.fetch_add(1, Relaxed) };
+    assert_fails(on_two_hosts(main), &["has captured"]);
 }
 
 #[test]
@@ -88,8 +106,11 @@ fn constants_and_private_counters_are_no_error() {
     static PEERS: LazyLock<Vec<u64>> = LazyLock::new(|| vec![1, 2]);
     LazyLock::force(&PEERS);
     let config = Arc::new(vec!["a".to_string()]);
+    let ports: HashMap<_, _> = (33..66u64).map(|id| (id, id)).collect();
+    let name = String::from("a name");
     let main = move |_| {
         let config = config.clone();
+        assert_eq!((ports.clone().len(), name.clone().len()), (33, 6));
         async move {
             static NEXT_ID: AtomicU64 = AtomicU64::new(0);
             LOGGER.call_once(|| {});

@@ -58,7 +58,8 @@ impl Watch {
             roots.push((start..start + size_of_val(closure), Change::Captured));
         }
         let heap = Heap(if roots.is_empty() { Vec::new() } else { writable_mappings() });
-        let trees = roots.into_iter().map(|(root, change)| (heap.tree_of(root), change)).collect();
+        let tree = |(root, change)| (heap.tree_of(root, change == Change::Captured), change);
+        let trees = roots.into_iter().map(tree).collect();
         Watch { thread_locals, trees, _closure: closure, contents: Mutex::default() }
     }
 
@@ -140,14 +141,19 @@ fn executable() -> (usize, usize) {
 struct Heap(Vec<Range<usize>>);
 
 impl Heap {
-    /// `root`, which must be readable, and the blocks that it leads to. Each follows its owner.
-    fn tree_of(&self, root: Range<usize>) -> Vec<Range<usize>> {
+    /// `root`, which must be readable, and the blocks that it leads to. Each follows its owner. In a
+    /// closure, any pointer counts, as that of a `Box`, a reference or a channel.
+    fn tree_of(&self, root: Range<usize>, is_closure: bool) -> Vec<Range<usize>> {
         let mut tree = vec![root];
         let mut next = 0;
         while let Some(region) = tree.get(next).filter(|it| it.start.is_multiple_of(WORD)) {
             // SAFETY: it is the root, or it is in a mapping.
             let words = unsafe { read_words(region.clone()) };
-            let arcs = words.iter().filter_map(|pointer| self.value_of_arc(*pointer));
+            let follows_any = is_closure && next == 0;
+            let arcs = words.iter().filter_map(|&pointer| {
+                let whole_block = || Some(pointer..pointer + self.block_at(pointer)?.0?);
+                self.value_of_arc(pointer).or_else(|| whole_block().filter(|_| follows_any))
+            });
             let vecs = words.windows(3).filter_map(|it| self.items_of_vec(it[0], it[1], it[2]));
             for block in arcs.chain(vecs) {
                 if tree.len() <= BLOCKS_MAX && tree.iter().all(|it| it.start != block.start) {
@@ -171,8 +177,10 @@ impl Heap {
         let words = unsafe { read_words(header..pointer + 2 * WORD) };
         // glibc stores the size of a block before it, with flags in the low bits and one word of overhead.
         let len = (words[0] & !0b111).saturating_sub(WORD);
-        let is_glibc_block =
-            words[0] & 0b1010 == 0 && (3 * WORD..=VALUE_BYTES_MAX.min(room)).contains(&len);
+        let is_glibc_block = words[0] & 0b1010 == 0
+            && (3 * WORD..=VALUE_BYTES_MAX.min(room - WORD)).contains(&len)
+            // SAFETY: it is in the mapping. The next block's lowest flag says that this one is in use.
+            && unsafe { read_words(pointer + len..pointer + len + WORD) }[0] & 0b1011 == 1;
         Some((is_glibc_block.then_some(len), [words[1], words[2]]))
     }
 
