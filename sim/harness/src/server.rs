@@ -3,10 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::task::{Context, Waker};
 
 use events::RoleEvent;
 use host::{Host, Members, NoteKind};
@@ -49,8 +47,7 @@ impl ServerBoot {
     /// Records that the closure has returned `Ok`. Unless it was asked to stop, the rest of the test
     /// may pass without this host.
     pub fn on_return(&self) {
-        let stopping = pin!(self.host.stopping()).poll(&mut Context::from_waker(Waker::noop()));
-        if stopping.is_pending() {
+        if !seed::internal::is_host_stopping(self.host.name()) {
             let text = "a host's closure has returned, which ends its tasks and leaves it down; a \
                         server must await them";
             self.host.note(NoteKind::Warning, text);

@@ -15,8 +15,7 @@ pub(crate) fn on_create_node(node: NodeId) {
     CREATED_NODES.with_borrow_mut(|nodes| nodes.push(node));
 }
 
-/// Runs `create`, whose nodes are the simulator's own. Who is running does not tell them apart,
-/// because madsim may poll a spawned task while the executor sets up its nodes.
+/// Runs `create`, whose nodes are the simulator's own.
 pub(crate) fn exclude<T>(create: impl FnOnce() -> T) -> T {
     let count = CREATED_NODES.with_borrow(Vec::len);
     let result = create();

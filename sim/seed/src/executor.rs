@@ -53,8 +53,9 @@ pub(crate) fn run_to_completion(
             }
         };
     // A timer may restart a node of the test, whose tasks would then run for as long as timers fire.
-    let may_fire_timers = !created_nodes::are_any();
-    if created_nodes::are_any() && !shared.world().madsim_usage.allows_created_nodes {
+    // madsim does not report a node whose address is taken, so they are counted.
+    let may_fire_timers = runtime.handle().metrics().num_nodes() <= nodes.len();
+    if !may_fire_timers && !shared.world().madsim_usage.allows_created_nodes {
         report.scenario_error = Some(CREATE_NODE_UNSUPPORTED.to_string());
     }
     if let Some(stall) = report.suspected_deadlock.take()

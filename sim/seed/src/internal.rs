@@ -32,6 +32,7 @@ pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
 pub use crate::run::drawn::{cuts_off_minority, drawn_settings};
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until};
+pub use crate::run_queries::{is_host_stopping, is_madsim_net_used};
 pub use crate::scenario::details::{
     aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
     costs_of_seed, costs_path, explicit_settings, groups_by_host, node_settings, with_costs,
@@ -282,16 +283,4 @@ impl ServiceEvent {
         matches!(self, Self::Unserved { may_be_idle: false, failure, .. }
             if !failure.is_some_and(ProbeFailure::may_be_own))
     }
-}
-
-/// Whether a fault has asked the host `name` of this thread's run to stop.
-pub fn is_host_stopping(name: &str) -> bool {
-    crate::shared::world_if_available().is_some_and(|world| {
-        world.env.hosts.index_of(name).is_some_and(|host| world.env.hosts[host].is_stopping())
-    })
-}
-
-/// Whether any host of this thread's run has had a socket of `madsim::net`.
-pub fn is_madsim_net_used() -> bool {
-    crate::shared::world_if_available().is_some_and(|world| world.madsim_usage.is_net_used)
 }

@@ -87,6 +87,7 @@ pub mod readiness;
 mod ready;
 pub mod registry;
 pub mod run;
+mod run_queries;
 pub mod scenario;
 mod scripted;
 mod series;
