@@ -21,6 +21,7 @@ enum Expiry {
     /// By `Instant`, 5% early.
     WithMargin,
     /// By `Instant`, as if all clocks ran at one rate.
+    #[cfg_attr(not(madsim), expect(dead_code))]
     WithoutMargin,
     /// 5% early, but by `SystemTime`.
     WallClock,
@@ -117,9 +118,11 @@ fn sim(expiry: Expiry) -> Sim {
 #[test]
 #[ignore = "slow tier"]
 fn lease_with_a_margin_passes() {
-    sim(Expiry::WithMargin).run();
+    sim(Expiry::WithMargin).seeds(0..if cfg!(madsim) { 100 } else { 10 }).run();
 }
 
+/// Processes make too few requests to reach this narrow window soon. `clocks` checks that they drift.
+#[cfg(madsim)]
 #[test]
 #[ignore = "slow tier"]
 fn lease_without_a_margin_fails_under_the_default_drift() {

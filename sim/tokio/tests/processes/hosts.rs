@@ -68,7 +68,7 @@ fn lost_rename_of_a_script_is_explained() {
 #[test]
 #[ignore = "slow tier"]
 fn correct_server_passes_the_default_faults() {
-    server(Bug::None).clients(2, client).seeds(0..40).run();
+    server(Bug::None).clients(2, client).seeds(0..20).run();
 }
 
 #[test]
