@@ -279,6 +279,10 @@ impl TomlFlattener<'_> {
                 }
                 self.insert_value(path, RawValue::Many(many), at);
             }
+            // Anywhere else a date is a mistake, which a message about units would hide.
+            DeValue::Datetime(time) if path.rsplit('.').next() == Some("date") => {
+                self.insert_value(path, RawValue::One(time.to_string()), at);
+            }
             other => match scalar_to_string(other) {
                 Some(text) => self.insert_value(path, RawValue::One(text), at),
                 None => self.reject_value_type(path, at, other),
@@ -311,7 +315,6 @@ fn scalar_to_string(value: &DeValue<'_>) -> Option<String> {
         DeValue::Integer(n) if n.radix() == 10 => Some(n.as_str().to_string()),
         DeValue::Float(n) => Some(n.as_str().to_string()),
         DeValue::Boolean(b) => Some(b.to_string()),
-        DeValue::Datetime(time) => Some(time.to_string()),
         _ => None,
     }
 }

@@ -101,7 +101,12 @@ const INVALID_EDITS: &[InvalidEdit] = &[
         &["heartbeat", "`MB`", "ns us ms s"],
     ),
     invalid_edit("wrong_type", ("\"50ms\"", "[\"50ms\"]"), "11:13", &["heartbeat", "not a list"]),
-    invalid_edit("date", ("\"50ms\"", "2026-01-01"), "11:13", &["heartbeat", "ns us ms s"]),
+    invalid_edit(
+        "date",
+        ("\"50ms\"", "2026-01-01"),
+        "11:13",
+        &["heartbeat", "datetime is not supported"],
+    ),
     invalid_edit("negative", ("\"2s\"", "\"-2s\""), "3:12", &["duration", "1ms to 24h"]),
     invalid_edit("no_duration", ("\"2s\"", "\"0s\""), "3:12", &["duration", "1ms to 24h"]),
     invalid_edit("nan", ("\"2s\"", "nan"), "3:12", &["duration", "1ms to 24h"]),
