@@ -25,12 +25,13 @@ use seed::evidence::RunNote;
 use seed::history::Trace;
 use seed::internal::format_seconds;
 use seed::observe::RunObservers;
-use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
+use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use testkit::protocol::TestResult;
 use testkit::spec::Invocation;
 
+use crate::controls::StaticsResult;
 use crate::mode::{RecordOutput, TestContext};
 use crate::wipe_control::{WipeControl, WipeResult};
 
@@ -199,6 +200,18 @@ impl Test {
         let run = run_seed_attached(&self.session, &scenario, &options, observers, control.clone());
         let has_passed = run.is_ok_and(|run| !run.outcome.failed());
         Ok(if has_passed { control.result() } else { WipeResult::NothingSurvived })
+    }
+
+    /// Runs `seed` without faults. The mode has separated the statics.
+    pub fn run_statics_control(&self, seed: u64) -> Result<StaticsResult, Error> {
+        let run = self.execute(&self.run_of_seed(&format!("{seed}{WITHOUT_FAULTS}"))?)?;
+        let has_client_panicked = run.evidence.death.is_some_and(|it| it.host.starts_with('c'));
+        Ok(match run.outcome.class {
+            None if run.outcome.verdict == Verdict::Pass => StaticsResult::Passed,
+            Some(FailureClass::Safety | FailureClass::Liveness) => StaticsResult::Failed,
+            Some(FailureClass::Panic) if has_client_panicked => StaticsResult::Failed,
+            _ => StaticsResult::Inconclusive,
+        })
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.

@@ -8,8 +8,10 @@
 mod applicable;
 mod check;
 mod client;
+mod controls;
 mod explain;
 mod load;
+pub mod local_statics;
 pub mod mode;
 pub mod names;
 #[cfg(feature = "processes")]
@@ -19,6 +21,7 @@ mod scenario;
 mod script;
 mod script_faults;
 pub mod server;
+mod symbols;
 mod test;
 mod unwritten_keys;
 mod weak_history;

@@ -14,6 +14,7 @@ use seed::registry::{BootFn, Definition};
 use testkit::protocol::{Assignment, Link};
 use testkit::spec::Spec;
 
+use crate::local_statics::LocalStatic;
 use crate::names::HostNames;
 
 /// How the closures of a test run.
@@ -44,8 +45,27 @@ pub trait Mode: Send + Sync {
         Ok(Some(work()))
     }
 
+    /// The statics of the test and the service that the hosts share.
+    fn local_statics(&self) -> &'static [LocalStatic] {
+        &[]
+    }
+
+    /// Gives the servers new copies of some of those. Only the work of `run_isolated` may call it.
+    fn separate_statics(&self, _statics: &'static [LocalStatic], _scope: StaticScope) {}
+
     /// What to look for if two runs of a seed differ.
     fn nondeterminism_advice(&self) -> String;
+}
+
+/// Who has a copy of a static in common.
+#[derive(Clone, Copy)]
+pub enum StaticScope {
+    /// All boots of all servers, but no client.
+    AllServers,
+    /// The boots of one host.
+    Host,
+    /// Nobody, as with real processes.
+    Boot,
 }
 
 /// A process of a client, a script or a step of the setup.

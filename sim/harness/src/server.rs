@@ -24,6 +24,8 @@ pub(crate) fn latest_boot(host: &str) -> Option<Arc<ServerBoot>> {
 /// Handles the requests of a host's closure.
 pub struct ServerBoot {
     host: Host,
+    /// The number of earlier boots of this host.
+    pub number: u64,
     port_count: AtomicUsize,
 }
 
@@ -38,7 +40,9 @@ impl ServerBoot {
         if number >= names.servers.len() as u64 {
             return Err(io::Error::other("the test has fewer hosts"));
         }
-        let boot = Arc::new(ServerBoot { host: host.clone(), port_count: 0.into() });
+        let boot_number = latest_boot(host.name()).map_or(0, |boot| boot.number + 1);
+        let boot =
+            Arc::new(ServerBoot { host: host.clone(), number: boot_number, port_count: 0.into() });
         LATEST_BOOTS.with_borrow_mut(|boots| boots.insert(host.name().into(), boot.clone()));
         let role = Role::Host(number as usize);
         Ok((boot, Assignment { role, hosts: names.servers.clone(), number, run: 0, after: false }))

@@ -16,18 +16,16 @@ use seed::registry::Registry;
 use testkit::protocol::TestResult;
 use testkit::spec::{Invocation, Spec};
 
+use crate::controls::Controls;
 use crate::explain::{PLAN_VARIABLE, SEED_VARIABLE, Test, WITHOUT_FAULTS};
-use crate::mode::{Mode, TestContext, USE_PROCESSES};
+use crate::mode::{Mode, TestContext};
 use crate::progress::Progress;
 use crate::scenario;
-use crate::wipe_control::WipeResult;
 
 const COUNT_VARIABLE: &str = "MADSIM_TEST_NUM";
 const DETERMINISM_VARIABLE: &str = "MADSIM_TEST_CHECK_DETERMINISM";
 /// How often a sweep starts again because only the first run of a seed has differed.
 const SWEEP_RETRIES_MAX: u32 = 2;
-/// The control run gets this much more than twice the time of the sweep.
-const CONTROL_TIME_MIN: Duration = Duration::from_secs(10);
 
 /// Runs the seeds that the test or the environment asks for. Its warnings go to stderr.
 pub fn run(spec: Spec, mode: Arc<dyn Mode>, invocation: Invocation) -> TestResult {
@@ -200,49 +198,11 @@ fn conclude_without_failure(
                 || outcome.fired.iter().all(|it| it.origin.0 != *index || it.hosts.is_empty())
         });
     }
-    let claims_durability = spec.settings.get("check.final_fault").is_none_or(|it| it != "none");
-    if test.context.mode.shares_memory() && !spec.creates_own_nodes() && claims_durability {
-        let seed = result.requested_seeds.range.start;
-        return Ok(check_durability(test, spec, seed, sweep_time).map(|()| summary));
+    if test.context.mode.shares_memory() && !spec.creates_own_nodes() {
+        let controls = Controls { test, seed: result.requested_seeds.range.start, sweep_time };
+        return Ok(controls.run().map(|()| summary));
     }
     Ok(Ok(summary))
-}
-
-/// Runs the control of [`crate::wipe_control`]. The test's closures must not remember a loss that
-/// only the control has caused, so it is isolated.
-fn check_durability(
-    test: &Test,
-    spec: &Spec,
-    seed: u64,
-    sweep_time: Duration,
-) -> Result<(), String> {
-    let control = || test.run_wipe_control(seed).unwrap_or(WipeResult::NothingSurvived) as u8;
-    let attempt = || test.context.mode.run_isolated(&control, CONTROL_TIME_MIN + 2 * sweep_time);
-    let advice = format!(
-        "Look for a `static`, a `thread_local!` or a captured value that holds the data, and \
-         {USE_PROCESSES}. If the service is not meant to be durable, call \
-         `.set(\"check.final_fault\", \"none\")`.\n"
-    );
-    let name = &test.invocation.name;
-    match attempt().or_else(|_| attempt()) {
-        Ok(Some(code)) if code == WipeResult::WriteSurvived as u8 => {
-            return Err(format!(
-                "data survives the loss of all hosts without any disk, so the test proves no \
-                 durability. In a control run, all disks were wiped while the hosts were down, and \
-                 afterwards a client still read an earlier write. {advice}"
-            ));
-        }
-        Ok(Some(code)) if code == WipeResult::Unnoticed as u8 && spec.client_count == 0 => eprint!(
-            "\n{name}: warning: the test also passes if all disks are wiped while the hosts are \
-             down, so it proves no durability. That is expected if it reads nothing back. {advice}"
-        ),
-        Ok(_) => {}
-        Err(error) => eprintln!(
-            "\n{name}: warning: data in a `static` would go unnoticed, because the control run with \
-             wiped disks has failed: {error}"
-        ),
-    }
-    Ok(())
 }
 
 /// Also returns the run that has ended the sweep early.

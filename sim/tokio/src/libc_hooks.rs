@@ -1,5 +1,5 @@
 //! Replaces functions of libc. They differ from libc's only while simulated code is running, or on a
-//! simulated descriptor. All unsafe code for running in one process is in this module.
+//! simulated descriptor. It also has the other unsafe code that running in one process needs.
 //!
 //! The definitions are all in this file, so that they end up in the object file that has
 //! [`activate`], and the linker cannot leave them out.
@@ -16,6 +16,7 @@ pub(crate) mod metadata;
 #[cfg(target_arch = "x86_64")]
 mod raw_syscalls;
 pub(crate) mod sockets;
+pub(crate) mod statics;
 mod stdio;
 pub(crate) mod thread;
 

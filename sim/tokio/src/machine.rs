@@ -33,6 +33,7 @@ use madsim::task::NodeId;
 use seed::internal::{StdClock, StdClocks};
 use tokio::sync::{oneshot, watch};
 
+use crate::libc_hooks::statics;
 use disk::Disk;
 use output::Output;
 use poller::Poller;
@@ -166,6 +167,7 @@ impl Machine {
                     // All hosts share stdout's buffer for an unfinished line.
                     _ = std::io::stdout().flush();
                 }
+                statics::switch_to(self.1.as_deref());
                 CURRENT.set(self.1.take());
                 MONOTONIC_TIME.set(None);
                 self.0.output.report_lines(&self.0.host);
@@ -174,6 +176,7 @@ impl Machine {
 
         MONOTONIC_TIME.set(None);
         let _exit = Exit(self, CURRENT.replace(Some(self.clone())));
+        statics::switch_to(Some(self));
         // The run's thread is inside a tokio runtime that only seeds tokio's generator, and runtimes
         // cannot nest.
         self.environment.watchdog.watch(self.ip, || tokio::task::block_in_place(work))

@@ -1,11 +1,11 @@
 //! Finds the statics and thread-locals of a test's own code in the symbol table of its executable.
 
-use std::borrow::Cow;
 use std::ops::Range;
 
-use addr2line::demangle_auto;
 use object::{Object, ObjectSection, ObjectSymbol, SectionKind, SymbolKind};
 use testkit::protocol::TestStatic;
+
+use crate::symbols::{declared_name, path_of};
 
 /// A larger static is watched only in its first bytes, because each poll compares them.
 const WATCHED_BYTES_MAX: u64 = 4_096;
@@ -32,19 +32,8 @@ pub(super) struct NamedStatic {
 fn path_in(module: &str, symbol: &str) -> Option<String> {
     // Both schemes of mangling have the crate's name, and demangling is the slow part.
     let crate_name = module.split("::").next()?;
-    let path = symbol.contains(crate_name).then(|| demangle_auto(Cow::from(symbol), None))?;
-    let is_inside = path.trim_start_matches('<').strip_prefix(module)?.starts_with("::");
-    is_inside.then(|| path.into_owned())
-}
-
-/// The name of the declaration that has produced the static at `path`, unless a library's macro has.
-fn declared_name(path: &str) -> Option<&str> {
-    let is_constant_name = |name: &&str| !name.contains(char::is_lowercase) && !name.contains('{');
-    // `thread_local!` and `lazy_static!` put their storage inside an item that has the user's name.
-    let mut names = path.split([':', '<', '>', ' ']).filter(|name| !name.is_empty());
-    let name = names.clone().find(is_constant_name).or_else(|| names.next_back())?;
-    // `tracing` registers a static at each call site.
-    (!name.starts_with("__") && name != "CALLSITE").then_some(name)
+    let path = symbol.contains(crate_name).then(|| path_of(symbol))?;
+    path.strip_prefix(module)?.starts_with("::").then_some(path)
 }
 
 /// Whether x86-64 `code` at `address` may have a RIP-relative operand in `target`. Any four bytes
@@ -122,20 +111,6 @@ impl TestStatics {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn statics_get_the_names_that_the_source_has() {
-        for (path, name) in [
-            ("sim::LEADERS", Some("LEADERS")),
-            ("sim::lease::{{closure}}::NEXT_ID", Some("NEXT_ID")),
-            ("sim::GRANTED::{{constant}}::{{closure}}::__RUST_STD_INTERNAL_VAL", Some("GRANTED")),
-            ("<sim::TABLE as core::ops::deref::Deref>::deref::__stability::LAZY", Some("TABLE")),
-            ("sim::lower_case", Some("lower_case")),
-            ("sim::client::{{closure}}::__CALLSITE", None),
-        ] {
-            assert_eq!(declared_name(path), name, "{path}");
-        }
-    }
 
     #[test]
     fn operands_are_found_with_and_without_an_immediate() {

@@ -2,9 +2,16 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+static IS_COPY: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn is_copy() -> bool {
+    IS_COPY.load(Relaxed)
+}
 
 /// Returns the exit code that `work` has chosen, or `None` if the copy has ended in another way. What
 /// it prints is discarded.
@@ -16,6 +23,7 @@ pub(crate) fn run_in_copy(work: &dyn Fn() -> u8, timeout: Duration) -> io::Resul
     let child = unsafe {
         let child = libc::fork();
         if child == 0 {
+            IS_COPY.store(true, Relaxed);
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
             libc::prctl(libc::PR_SET_DUMPABLE, 0);
             let null = libc::open(c"/dev/null".as_ptr(), libc::O_WRONLY);

@@ -12,7 +12,10 @@ use std::time::{Duration, Instant};
 
 use events::{HistoryEvent, ProgramEvent, ReplyEvent, RoleEvent};
 use filesystem::CrashModel;
-use harness::mode::{ClientProcess, Contact, Mode, RunError, RunResult, USE_PROCESSES};
+use harness::local_statics::LocalStatic;
+use harness::mode::{
+    ClientProcess, Contact, Mode, RunError, RunResult, StaticScope, USE_PROCESSES,
+};
 use harness::names::{HostNames, ip_of};
 use harness::server::ServerBoot;
 use host::{Host, Members};
@@ -136,6 +139,14 @@ impl Mode for OneProcess {
 
     fn run_isolated(&self, work: &dyn Fn() -> u8, timeout: Duration) -> io::Result<Option<u8>> {
         libc_hooks::fork::run_in_copy(work, timeout)
+    }
+
+    fn local_statics(&self) -> &'static [LocalStatic] {
+        libc_hooks::statics::find(&invocation::binary_name().replace('-', "_"))
+    }
+
+    fn separate_statics(&self, statics: &'static [LocalStatic], scope: StaticScope) {
+        libc_hooks::statics::separate(statics, scope);
     }
 
     fn nondeterminism_advice(&self) -> String {

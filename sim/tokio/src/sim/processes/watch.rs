@@ -9,11 +9,12 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::ffi::{c_int, c_void};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use testkit::protocol::{Change, TestStatic};
+
+use crate::sim::executable;
 
 const WORD: usize = size_of::<usize>();
 /// The bytes after the reference counts that every allocator has in the block of an `Arc`.
@@ -42,7 +43,7 @@ pub(super) struct Watch {
 
 impl Watch {
     pub fn new(statics: Vec<TestStatic>, closure: Option<Arc<dyn Send + Sync>>) -> Watch {
-        let load_address = executable().0;
+        let load_address = executable::addresses().load;
         let (mut thread_locals, mut roots) = (Vec::new(), Vec::new());
         for (index, TestStatic { offset, len, is_thread_local }) in statics.into_iter().enumerate()
         {
@@ -68,7 +69,8 @@ impl Watch {
         if self.thread_locals.is_empty() && self.trees.is_empty() {
             return Vec::new();
         }
-        let tls_address = TLS_ADDRESS.with(|address| *address.get_or_init(|| executable().1));
+        let tls_address = TLS_ADDRESS
+            .with(|address| *address.get_or_init(|| executable::addresses().thread_locals));
         let mut contents = self.contents.lock().unwrap_or_else(PoisonError::into_inner);
         let mut has_changed = |tree: &[Range<usize>]| {
             if contents.get(&tree[0].start).is_some_and(Option::is_none) {
@@ -118,23 +120,6 @@ unsafe fn read(region: Range<usize>) -> Vec<u8> {
         );
     }
     bytes
-}
-
-/// The executable's load address, and that of its thread-local storage for this thread.
-fn executable() -> (usize, usize) {
-    unsafe extern "C" fn first(info: *mut libc::dl_phdr_info, _: usize, out: *mut c_void) -> c_int {
-        // SAFETY: glibc passes a valid `info`, and `out` is the pair below.
-        unsafe {
-            let addresses = ((*info).dlpi_addr as usize, (*info).dlpi_tls_data.expose_provenance());
-            out.cast::<(usize, usize)>().write(addresses);
-        }
-        1
-    }
-
-    let mut addresses = (0, 0);
-    // SAFETY: the callback writes only to `addresses`. The first object is the executable.
-    unsafe { libc::dl_iterate_phdr(Some(first), (&raw mut addresses).cast()) };
-    addresses
 }
 
 /// The writable mappings, in which it finds `Arc`s and `Vec`s as a conservative garbage collector would.

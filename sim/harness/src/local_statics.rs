@@ -1,0 +1,128 @@
+//! Finds the statics of a test and of its workspace, with the values that a new process would have.
+//!
+//! The statics of other crates are left out. Many belong with a thread-local or with the simulator, and
+//! would break if a host had its own.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use object::{Object, ObjectSection, ObjectSymbol, RelocationTarget, SymbolKind};
+use serde::Deserialize;
+
+use crate::symbols::{declared_name, path_of};
+
+/// A larger static is left out, because each turn of a host exchanges its bytes twice.
+const BYTES_MAX: u64 = 16 << 10;
+const SIMULATOR: &str = "wavetank-tokio";
+
+/// A writable static of the executable.
+pub struct LocalStatic {
+    /// Its crate and the name that the source has.
+    pub name: String,
+    /// Its address in this process.
+    pub address: usize,
+    /// Its bytes before `main`.
+    pub initial: Vec<u8>,
+}
+
+#[derive(Default, Deserialize)]
+struct LockFile {
+    package: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    name: String,
+    source: Option<String>,
+    #[serde(default)]
+    dependencies: Vec<String>,
+}
+
+/// The crates that have a path and no other source, except those that the simulator consists of.
+fn local_crates(lock_file: &str) -> BTreeSet<String> {
+    let packages = toml::from_str::<LockFile>(lock_file).unwrap_or_default().package;
+    let mut simulator = BTreeSet::from([SIMULATOR]);
+    let mut unvisited = vec![SIMULATOR];
+    while let Some(name) = unvisited.pop() {
+        let dependencies =
+            packages.iter().filter(|it| it.name == name).flat_map(|it| &it.dependencies);
+        // An ambiguous name is followed by a version.
+        let names = dependencies.filter_map(|it| it.split(' ').next());
+        unvisited.extend(names.filter(|name| simulator.insert(name)));
+    }
+    let local = packages.iter().filter(|it| it.source.is_none() && !simulator.contains(&*it.name));
+    local.map(|it| it.name.replace('-', "_")).collect()
+}
+
+/// `executable` is the file of this process, and `test_crate` the crate that has its `main`. Without
+/// cargo's environment, only that crate is known. A stripped executable has no statics.
+pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<LocalStatic> {
+    let Ok(file) = object::File::parse(executable) else { return Vec::new() };
+    let lock_file = std::env::var_os("CARGO_MANIFEST_DIR").and_then(|package| {
+        let read = |directory: &Path| std::fs::read_to_string(directory.join("Cargo.lock")).ok();
+        Path::new(&package).ancestors().find_map(read)
+    });
+    let mut crates = local_crates(&lock_file.unwrap_or_default());
+    crates.insert(test_crate.to_string());
+
+    let describe = |symbol: object::Symbol<'_, '_>| {
+        let section = file.section_by_index(symbol.section_index()?).ok()?;
+        let initial = match section.name().ok()? {
+            ".bss" => vec![0; symbol.size() as usize],
+            ".data" => section.data_range(symbol.address(), symbol.size()).ok()??.to_vec(),
+            _ => return None,
+        };
+        let path = path_of(symbol.name().ok()?);
+        let crate_name = path.split("::").next().filter(|name| crates.contains(*name))?;
+        let name = format!("{crate_name}::{}", declared_name(&path)?);
+        Some(LocalStatic { name, address: load_address + symbol.address() as usize, initial })
+    };
+    let symbols = file.symbols().filter(|it| it.kind() == SymbolKind::Data);
+    let symbols = symbols.filter(|it| (1..=BYTES_MAX).contains(&it.size()));
+    let mut statics: Vec<_> = symbols.filter_map(describe).collect();
+    statics.sort_by_key(|it| it.address);
+    statics.dedup_by_key(|it| it.address);
+    if !statics.is_empty() {
+        relocate(&file, load_address, &mut statics);
+    }
+    statics
+}
+
+/// Fills in the pointers, as the loader has, and removes the statics that point into a shared library.
+fn relocate(file: &object::File<'_>, load_address: usize, statics: &mut Vec<LocalStatic>) {
+    for (offset, relocation) in file.dynamic_relocations().into_iter().flatten() {
+        let address = load_address + offset as usize;
+        let Some(index) = statics.partition_point(|it| it.address <= address).checked_sub(1) else {
+            continue;
+        };
+        let start = address - statics[index].address;
+        let Some(word) = statics[index].initial.get_mut(start..start + size_of::<usize>()) else {
+            continue;
+        };
+        if relocation.target() == RelocationTarget::Absolute {
+            let pointer = load_address.wrapping_add_signed(relocation.addend() as isize);
+            word.copy_from_slice(&pointer.to_ne_bytes());
+        } else {
+            statics.remove(index);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn crates_of_a_simulator_that_has_a_path_are_not_local() {
+        let lock_file = r#"
+            package = [
+                { name = "my-store", dependencies = ["my-log", "serde", "wavetank-tokio"] },
+                { name = "my-log" },
+                { name = "serde", source = "registry+" },
+                { name = "wavetank-tokio", dependencies = ["harness 0.2.0"] },
+                { name = "harness", dependencies = ["seed"] },
+                { name = "seed" },
+            ]"#;
+        assert_eq!(Vec::from_iter(local_crates(lock_file)), ["my_log", "my_store"]);
+    }
+}

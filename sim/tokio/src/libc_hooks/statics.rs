@@ -1,0 +1,78 @@
+//! Gives servers their own statics for a control run, by exchanging the bytes whenever another process
+//! is entered. Each copy starts with the static's initial value, so no two own the same allocation.
+//!
+//! It happens only in a copy of the process that has no other run, because all threads see it.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::OnceLock;
+
+use harness::local_statics::{self, LocalStatic};
+use harness::mode::StaticScope;
+use host::Mutex;
+
+use crate::machine::Machine;
+
+static SEPARATION: OnceLock<Mutex<Separation>> = OnceLock::new();
+
+/// The host and the boot that a copy is for, as far as the scope tells them apart.
+type Owner = (Option<Ipv4Addr>, Option<u64>);
+
+struct Separation {
+    statics: &'static [LocalStatic],
+    scope: StaticScope,
+    /// The entry of `current` has the real values, because its own are in place.
+    copies: BTreeMap<Owner, Vec<Vec<u8>>>,
+    current: Option<Owner>,
+}
+
+/// The statics of the test's crate and of its workspace.
+pub(crate) fn find(test_crate: &str) -> &'static [LocalStatic] {
+    static STATICS: OnceLock<Vec<LocalStatic>> = OnceLock::new();
+    STATICS.get_or_init(|| {
+        // SAFETY: nothing can write to the file of a running program.
+        let map = |file| unsafe { memmap2::Mmap::map(&file) };
+        let executable = std::fs::File::open("/proc/self/exe").and_then(map);
+        let load_address = crate::sim::executable::addresses().load;
+        executable.map_or(Vec::new(), |bytes| local_statics::find(&bytes, load_address, test_crate))
+    })
+}
+
+pub(crate) fn separate(statics: &'static [LocalStatic], scope: StaticScope) {
+    assert!(super::fork::is_copy(), "the statics of the real process must not change");
+    let separation = Separation { statics, scope, copies: BTreeMap::new(), current: None };
+    assert!(SEPARATION.set(Mutex::new(separation)).is_ok(), "a copy makes one control run");
+}
+
+/// Puts the statics of `machine` in place, or the real ones for a client and for the simulator.
+#[inline]
+pub(crate) fn switch_to(machine: Option<&Machine>) {
+    if let Some(separation) = SEPARATION.get() {
+        separation.lock().switch_to(machine);
+    }
+}
+
+impl Separation {
+    fn switch_to(&mut self, machine: Option<&Machine>) {
+        let server = machine.and_then(|it| Some((it.ip, it.server.as_ref()?.number)));
+        let next = server.map(|(ip, boot)| match self.scope {
+            StaticScope::AllServers => (None, None),
+            StaticScope::Host => (Some(ip), None),
+            StaticScope::Boot => (Some(ip), Some(boot)),
+        });
+        if next == self.current {
+            return;
+        }
+        for owner in [std::mem::replace(&mut self.current, next), next].into_iter().flatten() {
+            let initial = || self.statics.iter().map(|it| it.initial.clone()).collect();
+            for (place, copy) in
+                self.statics.iter().zip(self.copies.entry(owner).or_insert_with(initial))
+            {
+                let bytes = std::ptr::with_exposed_provenance_mut(place.address);
+                // SAFETY: it is a writable symbol of this length. The code that refers to it sees the
+                // same copy whenever it runs.
+                unsafe { std::ptr::swap_nonoverlapping(bytes, copy.as_mut_ptr(), copy.len()) };
+            }
+        }
+    }
+}
