@@ -1,6 +1,7 @@
 //! One simulated process: a boot of a host, or one run of a client. tokio's functions take no handle,
 //! so they find it in a thread-local.
 
+mod blocking_pool;
 pub(crate) mod disk;
 pub(crate) mod libraries;
 pub(crate) mod output;
@@ -17,7 +18,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -28,12 +28,13 @@ use harness::server::ServerBoot;
 use host::backend::{Backend, OpFuture};
 use host::internal::certificates::certificate_hint;
 use host::unit::nanos;
-use host::{Host, Mutex, Rng, Thread, Wall};
+use host::{Host, Mutex, Rng, Wall};
 use madsim::task::NodeId;
 use seed::internal::{StdClock, StdClocks};
 use tokio::sync::{oneshot, watch};
 
 use crate::libc_hooks::statics;
+use blocking_pool::BlockingPool;
 use disk::Disk;
 use output::Output;
 use poller::Poller;
@@ -83,9 +84,7 @@ pub(crate) struct Machine {
     pub resources: Arc<Resources>,
     /// The replies to a client's connections. A server has none.
     pub replies: Option<Arc<Replies>>,
-    /// The number of jobs in the blocking pool.
-    job_count: AtomicU64,
-    blocking_pool: OnceLock<Thread>,
+    blocking_pool: BlockingPool,
     /// Samples the scheduling of the process.
     pub rng: Mutex<Rng>,
     crash_model: CrashModel,
@@ -114,8 +113,7 @@ impl Machine {
             signal_handlers: Mutex::new(BTreeMap::new()),
             resources: Arc::default(),
             replies: server.is_none().then(|| Arc::new(Replies::new(host.clone()))),
-            job_count: AtomicU64::new(0),
-            blocking_pool: OnceLock::new(),
+            blocking_pool: BlockingPool::default(),
             rng: Mutex::new(rng),
             disk: OnceLock::new(),
             server,
@@ -183,16 +181,20 @@ impl Machine {
     }
 
     /// Reads a clock for the code that is running. tokio reads the monotonic one several times in each
-    /// turn, during which time stands still. Only madsim's clock can be advanced by a call.
+    /// turn, during which time does not advance. Only madsim's clock can be advanced by a call.
     pub fn read_clock(&self, clock: StdClock) -> Option<Duration> {
         if clock != StdClock::Monotonic {
             return self.clocks.read(clock);
         }
-        MONOTONIC_TIME.get().or_else(|| {
-            let time = self.clocks.read(clock);
-            MONOTONIC_TIME.set(time.filter(|_| !self.clocks.follows_madsim()));
-            time
-        })
+        let time = self.clocks.read(clock);
+        MONOTONIC_TIME.set(time.filter(|_| !self.clocks.follows_madsim()));
+        time
+    }
+
+    /// What [`Machine::read_clock`] would return for the monotonic clock, if that is known.
+    #[inline]
+    pub fn unchanged_monotonic_time() -> Option<Duration> {
+        MONOTONIC_TIME.get()
     }
 
     /// Ends the process if a panic was caught in `work`, unless the test allows that. tokio's own
@@ -260,27 +262,21 @@ impl Machine {
 
     /// Runs `job` as tokio's blocking pool does: a little later, and even if the result is dropped.
     pub fn spawn_blocking<T: Send + 'static>(
-        self: &Arc<Self>,
+        &self,
         job: impl Future<Output = T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         if self.resources.is_exiting() {
             return receiver;
         }
-        self.job_count.fetch_add(1, Relaxed);
-        let machine = self.clone();
-        let pool = self.blocking_pool.get_or_init(|| self.host.thread("blocking"));
-        pool.spawn("blocking", async move {
-            _ = machine.handoff().await;
-            _ = sender.send(job.await);
-            machine.job_count.fetch_sub(1, Relaxed);
-        });
+        let work = Box::pin(async move { _ = sender.send(job.await) });
+        self.blocking_pool.spawn(&self.host, self.handoff(), work);
         receiver
     }
 
     /// Waits for the blocking pool, as the drop of a runtime does.
     async fn finish_jobs(&self) {
-        while self.job_count.load(Relaxed) > 0 {
+        while self.blocking_pool.has_jobs() {
             _ = self.delay(Duration::from_millis(1)).await;
         }
     }

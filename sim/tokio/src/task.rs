@@ -19,7 +19,8 @@ where
 {
     let Some(machine) = Machine::entered() else { return tokio::task::spawn_blocking(work) };
     let mut job = Job { machine: machine.clone(), runtime: Handle::current(), work: Some(work) };
-    let result = machine.clone().spawn_blocking(async move {
+    let result = machine.spawn_blocking(async move {
+        let machine = job.machine.clone();
         job.consume(|work| machine.check_panics(|| catch_unwind(AssertUnwindSafe(work))))
             .expect("the job runs once")
     });

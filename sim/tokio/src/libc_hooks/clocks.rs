@@ -24,6 +24,11 @@ pub(super) fn read(id: c_int) -> Option<Duration> {
         libc::CLOCK_BOOTTIME => StdClock::Boottime,
         _ => StdClock::Monotonic,
     };
+    if clock == StdClock::Monotonic
+        && let Some(time) = Machine::unchanged_monotonic_time()
+    {
+        return Some(time);
+    }
     if is_simulated()
         && let Some(time) = read_in_run(clock)
     {

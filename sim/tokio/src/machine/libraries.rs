@@ -29,7 +29,7 @@ impl RandomSource for KeysOfRun {
 pub(crate) fn prepare_process() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        // This fails if the test has used ahash already, or has a source of its own.
+        // This fails if the test has used ahash already, or has its own source.
         _ = set_random_source(KeysOfRun);
         // tokio's signal driver has one real pair of sockets for the whole process.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();

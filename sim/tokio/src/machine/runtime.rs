@@ -176,6 +176,7 @@ impl Drop for HostRuntime {
     fn drop(&mut self) {
         let event_loop = self.event_loop.take();
         self.machine.enter(|| self.machine.resources.exit(event_loop));
+        self.machine.blocking_pool.close();
     }
 }
 
