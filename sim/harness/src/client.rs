@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use events::{HistoryEvent, Request};
-use host::Mutex;
 use host::internal::FailureCounts;
+use host::{Mutex, NoteKind};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use seed::event::OpOutcome;
@@ -43,6 +43,8 @@ pub(crate) struct Activity {
     pub has_attempted_write: bool,
     pub has_acknowledged_write: bool,
     pub has_succeeded: bool,
+    /// Whether an operation has ended with an unknown outcome.
+    has_dropped_operation: bool,
     /// Whether it has taken longer than any poll does.
     pub has_waited: bool,
     /// The operations that got no answer, or that failed although they have no condition.
@@ -168,8 +170,19 @@ impl ClientRun {
         }
     }
 
+    /// Without a fault, an unknown outcome in a run that succeeds is usually a missing call.
+    fn hint_at_dropped_operation(&self, result: &RunResult) {
+        let is_suspect = result.is_ok() && self.activity.lock().has_dropped_operation;
+        if is_suspect && !self.engine.inspector().faults_had_effect() {
+            let text = "a closure has returned `Ok` after it dropped an operation, whose outcome is \
+                        therefore unknown; complete each with `ok`, `found` or `fail`";
+            self.engine.host.note(NoteKind::Hint, text);
+        }
+    }
+
     /// Completes the run as a whole, which counts as one operation.
     pub fn record_outcome(&self, result: &RunResult) {
+        self.hint_at_dropped_operation(result);
         let outcome = if result.is_ok() { OpOutcome::Ok } else { OpOutcome::Fail };
         self.engine.record_return(self.id, outcome, 0, 0);
     }
@@ -228,6 +241,7 @@ impl ClientRun {
             _ => OpOutcome::Unknown,
         };
         activity.has_succeeded |= outcome == OpOutcome::Ok;
+        activity.has_dropped_operation |= outcome == OpOutcome::Unknown;
         match outcome {
             OpOutcome::Ok if request.is_read() => {}
             OpOutcome::Ok => {

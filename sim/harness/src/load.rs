@@ -76,7 +76,7 @@ enum Reach {
     Nothing,
     /// It takes time, so it may be watching memory that it shares with the servers.
     Waits,
-    /// It tries the network in vain, which shows that it does not watch memory.
+    /// Its connections fail, which shows that it does not watch memory.
     FailsToConnect,
     /// It reaches a server, or records an operation.
     Service,
@@ -98,6 +98,11 @@ impl Habits {
         if !matches!(self.best_result_in_load, Some(Ok(()))) {
             self.best_result_in_load = Some(result.clone());
         }
+    }
+
+    fn has_done_nothing_yet(&self) -> bool {
+        let is_idle = |run: &Arc<ClientRun>| run.activity.lock().operation_count == 0;
+        self.run_count == 1 && self.best_result_in_load.is_none() && self.latest.iter().all(is_idle)
     }
 
     fn writes(&self) -> bool {
@@ -250,6 +255,11 @@ impl WorkloadRun for Load {
 
     fn probe_service(self: Arc<Self>, engine: EngineClient, stage: ProbeStage) -> ClientFuture {
         Box::pin(async move {
+            if self.with_habits(&engine, |habits| habits.has_done_nothing_yet()) {
+                let text = "the load ended before a client had returned or recorded anything; a slow client \
+                            needs a longer `Sim::duration`";
+                engine.host.note(NoteKind::Hint, text);
+            }
             let writes = || self.with_habits(&engine, |habits| habits.writes());
             let is_served = |run: &ClientRun, result: &RunResult| {
                 let writes = writes();

@@ -131,6 +131,11 @@ impl ScriptFaults {
         let Some(definition) = definitions.iter().find(|it| it.word == kind) else {
             return Err(unknown_name_error("fault", kind, definitions.iter().map(|it| it.word)));
         };
+        let settings = || definition.fields.iter().map(|field| field.name);
+        if let Some((key, _)) = fault.params.iter().find(|(key, _)| settings().all(|it| it != *key))
+        {
+            return Err(format!("`{kind}`: {}", unknown_name_error("setting", key, settings())));
+        }
         let action = definition.make(&fault.params.into_iter().collect());
         let action = action.map_err(|(key, why)| format!("{kind}.{key}: {why}"))?;
         let mut hosts = Vec::new();

@@ -33,3 +33,21 @@ fn client_that_only_returns_errors_is_no_pass() {
     });
     assert_fails(sim, &["an error in each of its runs", "the sum is wrong"]);
 }
+
+#[test]
+fn client_that_forgets_to_complete_its_operations_gets_a_hint() {
+    let sim = short(server(Bug::None)).set("settle", "1s").client(|it| async move {
+        let _write = it.invoke_write("register", "1");
+        Ok(TcpStream::connect("server:7000").await.map(drop)?)
+    });
+    assert_fails(sim, &["complete each with `ok`"]);
+}
+
+#[test]
+fn client_that_is_slower_than_the_load_gets_a_hint() {
+    let sim = short(server(Bug::None)).client(|it| async {
+        wavetank_tokio::time::sleep(ms(2_000)).await;
+        client(it).await
+    });
+    assert_fails(sim, &["a longer `Sim::duration`"]);
+}
