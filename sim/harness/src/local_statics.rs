@@ -1,6 +1,6 @@
 //! Finds the statics of a test and of its workspace, with the values that a new process would have.
 //!
-//! The statics of other crates are left out. Many belong with a thread-local or with the simulator, and
+//! The statics of other crates are excluded. Many belong with a thread-local or with the simulator, and
 //! would break if a host had its own.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::symbols::{declared_name, path_of};
 
-/// A larger static is left out, because each turn of a host exchanges its bytes twice.
+/// A larger static is excluded, because each turn of a host exchanges its bytes twice.
 const BYTES_MAX: u64 = 16 << 10;
 const SIMULATOR: &str = "wavetank-tokio";
 

@@ -64,7 +64,7 @@ pub enum StaticScope {
     AllServers,
     /// The boots of one host.
     Host,
-    /// Nobody, as with real processes.
+    /// One boot, as with real processes.
     Boot,
 }
 

@@ -5,7 +5,7 @@ use std::process::Command;
 use wavetank_tokio::sim::Client;
 
 use crate::register::{Bug, client, server};
-use crate::support::{ms, on_host};
+use crate::support::{echo, ms, on_host, with_echo};
 
 #[test]
 #[ignore = "a fixture"]
@@ -123,6 +123,12 @@ fn fixture_lenient() {
     server(Bug::None).client(complains_once).without_default_faults().seeds(0..2).run();
     let impatient = |it| async { tokio::time::timeout(ms(500), client(it)).await? };
     server(Bug::LostRequest).client(impatient).without_default_faults().seeds(0..2).run();
+    with_echo(|_| async { Ok(()) }).host("spawner", |_| async { drop(tokio::spawn(echo())) }).run();
+    with_echo(|cluster| async move {
+        cluster.restart("server").await;
+        Ok(())
+    })
+    .run();
 }
 
 #[test]
@@ -279,9 +285,14 @@ fn panic_hook_of_a_service_hides_no_panic() {
 fn what_a_test_tolerates_or_misses_gets_a_warning() {
     let (passed, output) = run("lenient", "");
     let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
-    for text in
-        ["ignores a panic at", "the scripts end before", "deadline has elapsed", "went back"]
-    {
+    for text in [
+        "ignores a panic at",
+        "the scripts end before",
+        "deadline has elapsed",
+        "went back",
+        "closure has returned",
+        "also passes if all disks are wiped",
+    ] {
         assert!(passed && output.contains(text), "{output}");
     }
 }

@@ -118,7 +118,7 @@ fn sim(expiry: Expiry) -> Sim {
 #[test]
 #[ignore = "slow tier"]
 fn lease_with_a_margin_passes() {
-    sim(Expiry::WithMargin).seeds(0..if cfg!(madsim) { 100 } else { 10 }).run();
+    sim(Expiry::WithMargin).seeds(0..if cfg!(madsim) { 100 } else { 40 }).run();
 }
 
 /// Processes make too few requests to reach this narrow window soon. `clocks` checks that they drift.

@@ -115,3 +115,17 @@ fn operations_of_one_client_may_overlap() {
     sim("1").run();
     assert_fails(sim("2"), &["read \"a\" -> \"2\""]);
 }
+
+#[test]
+fn operations_of_a_script_are_checked() {
+    let sim = |bug| {
+        server(bug).seeds(0..5).script(|cluster| async move {
+            write(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
+            cluster.power_loss("server");
+            cluster.restart("server").await;
+            read(&cluster, &mut TcpStream::connect("server:7000").await?).await
+        })
+    };
+    sim(Bug::None).run();
+    assert_fails(sim(Bug::NoDirectorySync), &["linearizable", "rename"]);
+}

@@ -7,7 +7,7 @@ use wavetank_tokio::net::TcpStream;
 use wavetank_tokio::sim::Fault;
 use wavetank_tokio::time::{sleep, timeout};
 
-use crate::register::{Bug, client, read, server, write};
+use crate::register::{Bug, client, server, write};
 use crate::support::{assert_fails, ms, ping, with_echo};
 
 #[test]
@@ -68,20 +68,6 @@ fn fault_with_several_actions_runs_them_all() {
         }
     })
     .run();
-}
-
-#[test]
-fn operations_of_a_script_are_checked() {
-    let sim = |bug| {
-        server(bug).script(|cluster| async move {
-            write(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
-            cluster.power_loss("server");
-            cluster.restart("server").await;
-            read(&cluster, &mut TcpStream::connect("server:7000").await?).await
-        })
-    };
-    sim(Bug::None).run();
-    assert_fails(sim(Bug::NoDirectorySync), &["linearizable", "rename"]);
 }
 
 #[test]

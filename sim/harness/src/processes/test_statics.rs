@@ -42,7 +42,7 @@ fn refers_to(code: &[u8], address: u64, target: &Range<u64>) -> bool {
     (address + 4..).zip(code.windows(4)).any(|(end, bytes)| {
         let displacement = i32::from_le_bytes(bytes.try_into().expect("a window has four bytes"));
         let operand = end.wrapping_add_signed(displacement.into());
-        // Without a decoder, an immediate cannot be told from a use of the static before.
+        // Without a decoder, an immediate cannot be distinguished from a use of the static before.
         let has_immediate =
             operand < target.start && bytes_may_precede_immediate(code, end - address);
         target.contains(&operand) || has_immediate && target.start - operand <= IMMEDIATE_BYTES_MAX

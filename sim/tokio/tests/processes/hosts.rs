@@ -1,4 +1,4 @@
-//! What a host may do in a process of its own, and the ways in which it fails.
+//! What a host may do in its own process, and the ways in which it fails.
 
 use std::io::{ErrorKind, Write};
 use std::sync::OnceLock;
@@ -9,7 +9,7 @@ use wavetank_tokio::sim::{Fault, Sim};
 use wavetank_tokio::task::{block_in_place, spawn_blocking, spawn_local};
 use wavetank_tokio::time::{sleep, timeout};
 
-use crate::register::{Bug, client, read, server, write};
+use crate::register::{Bug, client, server};
 use crate::support::{assert_fails, echo, ms, on_host, ping, with_echo};
 
 #[test]
@@ -52,23 +52,9 @@ fn script_injects_faults_and_each_boot_has_fresh_statics() {
 }
 
 #[test]
-fn lost_rename_of_a_script_is_explained() {
-    let sim = |bug| {
-        server(bug).seeds(0..5).script(|cluster| async move {
-            write(&cluster, &mut TcpStream::connect("server:7000").await?).await?;
-            cluster.power_loss("server");
-            cluster.restart("server").await;
-            read(&cluster, &mut TcpStream::connect("server:7000").await?).await
-        })
-    };
-    sim(Bug::None).run();
-    assert_fails(sim(Bug::NoDirectorySync), &["linearizable", "rename"]);
-}
-
-#[test]
 #[ignore = "slow tier"]
 fn correct_server_passes_the_default_faults() {
-    server(Bug::None).clients(2, client).seeds(0..20).run();
+    server(Bug::None).clients(2, client).seeds(0..40).run();
 }
 
 #[test]
@@ -117,6 +103,15 @@ fn mistake_of_a_script_panics_at_its_line() {
         Ok(())
     });
     assert_fails(typo, &["`sever`", "`server`", "hosts.rs"]);
+}
+
+#[test]
+fn mistyped_setting_of_a_fault_panics_at_its_line() {
+    let typo = with_echo(|cluster| async move {
+        cluster.fault(Fault::new("clock_step").on("server").set("bye", "1s"));
+        Ok(())
+    });
+    assert_fails(typo, &["`bye`", "`by`", "hosts.rs"]);
 }
 
 #[test]

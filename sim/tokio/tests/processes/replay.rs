@@ -1,9 +1,9 @@
-//! What a user sees of a test that fails. The ignored test is the subject.
+//! What a user sees of a test that fails. The ignored tests are the subjects.
 
 use std::process::Command;
 
 use crate::register::{Bug, client, server};
-use crate::support::ms;
+use crate::support::{ms, with_echo};
 
 #[test]
 #[ignore = "a fixture"]
@@ -11,13 +11,24 @@ fn fixture_failing() {
     server(Bug::NoDirectorySync).client(client).duration(ms(300)).run();
 }
 
-/// Runs the subject with the assignments in `variables`, and returns its output.
-fn run(variables: &str) -> String {
-    let line = format!("{variables} \"$0\" --ignored --exact replay::fixture_failing 2>&1");
+#[test]
+#[ignore = "a fixture"]
+fn fixture_passing() {
+    with_echo(|_| async { Ok(()) }).seeds(0..1).run();
+}
+
+/// Runs a subject with the assignments in `variables`. Returns whether it passed, and its output.
+fn run_fixture(subject: &str, variables: &str) -> (bool, String) {
+    let line = format!("{variables} \"$0\" --ignored --exact replay::fixture_{subject} 2>&1");
     let test = std::env::current_exe().unwrap();
     let output = Command::new("sh").args(["-c", &line]).arg(test).output().unwrap();
-    assert!(!output.status.success());
-    String::from_utf8_lossy(&output.stdout).into()
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into())
+}
+
+fn run(variables: &str) -> String {
+    let (has_passed, output) = run_fixture("failing", variables);
+    assert!(!has_passed, "{output}");
+    output
 }
 
 fn values<'a>(output: &'a str, label: &str) -> Vec<&'a str> {
@@ -45,4 +56,15 @@ fn printed_commands_replay_the_failure() {
 fn missing_simulator_is_named() {
     let output = run("WAVETANK=/missing/wavetank");
     assert!(output.contains("could not run: /missing/wavetank"), "{output}");
+}
+
+#[test]
+fn variable_that_the_hosts_would_miss_gets_a_warning() {
+    // This line puts the name into the executable.
+    let (has_passed, output) = run_fixture("passing", "STORE_BACKEND=memory");
+    assert!(
+        has_passed && output.contains("do not see the environment variable STORE_BACKEND"),
+        "{output}"
+    );
+    assert!(!run_fixture("passing", "").1.contains("STORE_BACKEND"));
 }
