@@ -12,15 +12,10 @@ use crate::wipe_control::WipeResult;
 
 /// A control run gets this much more than twice the time of the sweep.
 const TIME_MIN: Duration = Duration::from_secs(10);
-
-/// How a run with other statics has ended. It crosses a process boundary as a number.
-#[derive(Clone, Copy)]
-pub(crate) enum StaticsResult {
-    Passed,
-    Failed,
-    /// As when a server panics, which it may because it initialises a library twice.
-    Inconclusive,
-}
+/// The most runs of the search for a static. A test that needs none of them takes one.
+const STATICS_RUNS_MAX: u32 = 64;
+const NOT_DURABLE: &str =
+    "If the service is not meant to be durable, call `.set(\"check.final_fault\", \"none\")`.";
 
 pub(crate) struct Controls<'a> {
     pub test: &'a Test,
@@ -33,56 +28,66 @@ impl Controls<'_> {
     pub fn run(&self) -> Result<(), String> {
         let settings = &self.test.context.spec.settings;
         let claims_durability = settings.get("check.final_fault").is_none_or(|it| it != "none");
-        self.check_statics(if claims_durability { StaticScope::Boot } else { StaticScope::Host })?;
-        if claims_durability { self.check_durability() } else { Ok(()) }
+        let scope = if claims_durability { StaticScope::Boot } else { StaticScope::Host };
+        let statics = self.test.context.mode.local_statics();
+        let (of_test, of_service): (Vec<_>, Vec<_>) =
+            statics.iter().partition(|it| self.test.context.mode.is_of_test(it));
+        if let Some(text) = self.explain_needed_static(&of_service, scope) {
+            return Err(text + "\n");
+        }
+        if claims_durability {
+            self.check_durability()?;
+        }
+        // That may be a store, but also a mock of shared storage, or a flag for the first boot.
+        if let Some(text) = self.explain_needed_static(&of_test, scope) {
+            self.warn(&text);
+        }
+        Ok(())
     }
 
-    /// Returns nothing if the code under test has ended the run, or if it could not be made.
-    fn run_isolated(&self, control: &dyn Fn() -> u8) -> Option<u8> {
+    fn warn(&self, text: &str) {
+        eprintln!("\n{}: warning: {text}", self.test.invocation.name);
+    }
+
+    fn warn_of_failure(&self, error: &io::Error) {
+        self.warn(&format!(
+            "data in shared memory would go unnoticed; a control has failed: {error}"
+        ));
+    }
+
+    /// Returns nothing if the code under test has ended the process.
+    fn run_isolated(&self, control: &dyn Fn() -> u8) -> io::Result<Option<u8>> {
         let timeout = TIME_MIN + 2 * self.sweep_time;
         let attempt = || self.test.context.mode.run_isolated(control, timeout);
-        let warn = |error: &io::Error| {
-            eprintln!(
-                "\n{}: warning: data in shared memory would go unnoticed, because a control run has \
-                 failed: {error}",
-                self.test.invocation.name
-            );
-        };
-        attempt().or_else(|_| attempt()).inspect_err(warn).ok()?
+        attempt().or_else(|_| attempt())
     }
 
-    /// Gives each server its own statics, as processes have. The clients keep the real ones, so a test
-    /// that watches its servers through a static fails then too. It also fails if the servers have one
-    /// copy in common, which tells the two apart.
-    fn check_statics(&self, scope: StaticScope) -> Result<(), String> {
-        let mode = &self.test.context.mode;
-        let ends_with = |statics: &'static [LocalStatic], scope, expected: StaticsResult| {
+    fn explain_needed_static(
+        &self,
+        statics: &[&'static LocalStatic],
+        scope: StaticScope,
+    ) -> Option<String> {
+        let mut runs = 0..STATICS_RUNS_MAX;
+        let mut passes = |statics: &[&'static LocalStatic], scope| {
+            runs.next().ok_or_else(|| io::Error::other("too many statics change the result"))?;
             let control = || {
-                mode.separate_statics(statics, scope);
-                self.test.run_statics_control(self.seed).unwrap_or(StaticsResult::Inconclusive)
-                    as u8
+                self.test.context.mode.separate_statics(statics, scope);
+                self.test.passes_without_faults(self.seed).into()
             };
-            !statics.is_empty() && self.run_isolated(&control) == Some(expected as u8)
+            Ok(self.run_isolated(&control)?.map(|code| code != 0))
         };
-        let statics = mode.local_statics();
-        if !ends_with(statics, scope, StaticsResult::Failed)
-            || !ends_with(statics, StaticScope::AllServers, StaticsResult::Passed)
-        {
-            return Ok(());
-        }
-        let counts: Vec<_> = (1..statics.len()).collect();
-        let index = counts
-            .partition_point(|&count| !ends_with(&statics[..count], scope, StaticsResult::Failed));
+        let needed = find_needed_static(statics, scope, &mut passes);
+        let needed = needed.inspect_err(|error| self.warn_of_failure(error)).ok()??;
         let (owner, other_way) = match scope {
             StaticScope::Boot => ("boot of a host", NOT_DURABLE),
             _ => ("host", ""),
         };
-        Err(format!(
+        Some(format!(
             "the test passes only because its hosts share the `static` {}, so it proves neither \
              replication nor durability. It fails in a control run in which each {owner} has its own. \
              To see that failure, {USE_PROCESSES}. What the hosts are meant to share belongs in a \
-             `thread_local!`. {other_way}\n",
-            statics[index].name
+             `thread_local!`. {other_way}",
+            needed.name
         ))
     }
 
@@ -92,26 +97,51 @@ impl Controls<'_> {
         let control = || test.run_wipe_control(seed).unwrap_or(WipeResult::NothingSurvived) as u8;
         let advice = format!(
             "Look for a `static`, a `thread_local!` or a captured value that holds the data, and \
-             {USE_PROCESSES}. {NOT_DURABLE}\n"
+             {USE_PROCESSES}. {NOT_DURABLE}"
         );
-        let code = self.run_isolated(&control);
+        let code = self.run_isolated(&control).inspect_err(|it| self.warn_of_failure(it));
+        let code = code.ok().flatten();
         if code == Some(WipeResult::WriteSurvived as u8) {
             return Err(format!(
                 "data survives the loss of all hosts without any disk, so the test proves no \
                  durability. In a control run, all disks were wiped while the hosts were down, and \
-                 afterwards a client still read an earlier write. {advice}"
+                 afterwards a client still read an earlier write. {advice}\n"
             ));
         }
         if code == Some(WipeResult::Unnoticed as u8) && test.context.spec.client_count == 0 {
-            eprint!(
-                "\n{}: warning: the test also passes if all disks are wiped while the hosts are down, \
-                 so it proves no durability. That is expected if it reads nothing back. {advice}",
-                test.invocation.name
-            );
+            self.warn(&format!(
+                "the test also passes if all disks are wiped while the hosts are down, so it proves no \
+                 durability. That is expected if it reads nothing back. {advice}"
+            ));
         }
         Ok(())
     }
 }
 
-const NOT_DURABLE: &str =
-    "If the service is not meant to be durable, call `.set(\"check.final_fault\", \"none\")`.";
+/// Finds a static that the servers must share for the test to pass. `passes` makes a run in which some
+/// statics are separated, and returns nothing if that crashes.
+///
+/// A separate copy also lacks what the test has set before, and the clients cannot watch it. So each
+/// static is judged alone, and only if the test passes when the servers have one new copy in common.
+fn find_needed_static<T: Copy>(
+    statics: &[T],
+    scope: StaticScope,
+    passes: &mut impl FnMut(&[T], StaticScope) -> io::Result<Option<bool>>,
+) -> io::Result<Option<T>> {
+    if statics.is_empty() {
+        return Ok(None);
+    }
+    match (passes(statics, scope)?, statics) {
+        (Some(true), _) | (None, [_]) => Ok(None),
+        (Some(false), [only]) => {
+            Ok((passes(statics, StaticScope::AllServers)? == Some(true)).then_some(*only))
+        }
+        _ => {
+            let (first, second) = statics.split_at(statics.len() / 2);
+            match find_needed_static(first, scope, passes)? {
+                None => find_needed_static(second, scope, passes),
+                found => Ok(found),
+            }
+        }
+    }
+}

@@ -25,13 +25,12 @@ use seed::evidence::RunNote;
 use seed::history::Trace;
 use seed::internal::format_seconds;
 use seed::observe::RunObservers;
-use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict, exit};
+use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use testkit::protocol::TestResult;
 use testkit::spec::Invocation;
 
-use crate::controls::StaticsResult;
 use crate::mode::{RecordOutput, TestContext};
 use crate::wipe_control::{WipeControl, WipeResult};
 
@@ -202,16 +201,8 @@ impl Test {
         Ok(if has_passed { control.result() } else { WipeResult::NothingSurvived })
     }
 
-    /// Runs `seed` without faults. The mode has separated the statics.
-    pub fn run_statics_control(&self, seed: u64) -> Result<StaticsResult, Error> {
-        let run = self.execute(&self.run_of_seed(&format!("{seed}{WITHOUT_FAULTS}"))?)?;
-        let has_client_panicked = run.evidence.death.is_some_and(|it| it.host.starts_with('c'));
-        Ok(match run.outcome.class {
-            None if run.outcome.verdict == Verdict::Pass => StaticsResult::Passed,
-            Some(FailureClass::Safety | FailureClass::Liveness) => StaticsResult::Failed,
-            Some(FailureClass::Panic) if has_client_panicked => StaticsResult::Failed,
-            _ => StaticsResult::Inconclusive,
-        })
+    pub fn passes_without_faults(&self, seed: u64) -> bool {
+        self.outcome_of(&format!("{seed}{WITHOUT_FAULTS}")).is_ok_and(|outcome| !outcome.failed())
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.

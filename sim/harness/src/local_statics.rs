@@ -3,8 +3,8 @@
 //! The statics of other crates are excluded. Many belong with a thread-local or with the simulator, and
 //! would break if a host had its own.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use object::{Object, ObjectSection, ObjectSymbol, RelocationTarget, SymbolKind};
 use serde::Deserialize;
@@ -19,6 +19,8 @@ const SIMULATOR: &str = "wavetank-tokio";
 pub struct LocalStatic {
     /// Its crate and the name that the source has.
     pub name: String,
+    /// The path of its symbol.
+    pub path: String,
     /// Its address in this process.
     pub address: usize,
     /// Its bytes before `main`.
@@ -38,8 +40,8 @@ struct Package {
     dependencies: Vec<String>,
 }
 
-/// The crates that have a path and no other source, except those that the simulator consists of.
-fn local_crates(lock_file: &str) -> BTreeSet<String> {
+/// The packages that have a path and no other source, except those that the simulator consists of.
+fn local_packages(lock_file: &str) -> BTreeSet<String> {
     let packages = toml::from_str::<LockFile>(lock_file).unwrap_or_default().package;
     let mut simulator = BTreeSet::from([SIMULATOR]);
     let mut unvisited = vec![SIMULATOR];
@@ -51,18 +53,43 @@ fn local_crates(lock_file: &str) -> BTreeSet<String> {
         unvisited.extend(names.filter(|name| simulator.insert(name)));
     }
     let local = packages.iter().filter(|it| it.source.is_none() && !simulator.contains(&*it.name));
-    local.map(|it| it.name.replace('-', "_")).collect()
+    local.map(|it| it.name.clone()).collect()
+}
+
+/// The libraries that are not named after their packages, among those that the manifests in `directories`
+/// lead to. A lock file has only the names of packages.
+fn renamed_libraries(mut directories: Vec<PathBuf>) -> BTreeMap<String, String> {
+    let (mut names, mut visited) = (BTreeMap::new(), BTreeSet::new());
+    while let Some(directory) = directories.pop() {
+        if !directory.canonicalize().is_ok_and(|it| visited.insert(it)) {
+            continue;
+        }
+        let text = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
+        let manifest: toml::Table = toml::from_str(&text).unwrap_or_default();
+        let name_in = |table: &str| Some(manifest.get(table)?.get("name")?.as_str()?.to_string());
+        names.extend(name_in("package").zip(name_in("lib")));
+        let mut tables = vec![&manifest];
+        while let Some(table) = tables.pop() {
+            directories.extend(table.get("path").and_then(|it| Some(directory.join(it.as_str()?))));
+            tables.extend(table.values().filter_map(toml::Value::as_table));
+        }
+    }
+    names
+}
+
+fn local_crates(package: &Path) -> Option<BTreeSet<String>> {
+    let root = package.ancestors().find(|directory| directory.join("Cargo.lock").exists())?;
+    let packages = local_packages(&std::fs::read_to_string(root.join("Cargo.lock")).ok()?);
+    let renamed = renamed_libraries(vec![package.into(), root.into()]);
+    Some(packages.iter().map(|name| renamed.get(name).unwrap_or(name).replace('-', "_")).collect())
 }
 
 /// `executable` is the file of this process, and `test_crate` the crate that has its `main`. Without
 /// cargo's environment, only that crate is known. A stripped executable has no statics.
 pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<LocalStatic> {
     let Ok(file) = object::File::parse(executable) else { return Vec::new() };
-    let lock_file = std::env::var_os("CARGO_MANIFEST_DIR").and_then(|package| {
-        let read = |directory: &Path| std::fs::read_to_string(directory.join("Cargo.lock")).ok();
-        Path::new(&package).ancestors().find_map(read)
-    });
-    let mut crates = local_crates(&lock_file.unwrap_or_default());
+    let package = std::env::var_os("CARGO_MANIFEST_DIR");
+    let mut crates = package.and_then(|it| local_crates(it.as_ref())).unwrap_or_default();
     crates.insert(test_crate.to_string());
 
     let describe = |symbol: object::Symbol<'_, '_>| {
@@ -75,7 +102,7 @@ pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<Loc
         let path = path_of(symbol.name().ok()?);
         let crate_name = path.split("::").next().filter(|name| crates.contains(*name))?;
         let name = format!("{crate_name}::{}", declared_name(&path)?);
-        Some(LocalStatic { name, address: load_address + symbol.address() as usize, initial })
+        Some(LocalStatic { name, path, address: load_address + symbol.address() as usize, initial })
     };
     let symbols = file.symbols().filter(|it| it.kind() == SymbolKind::Data);
     let symbols = symbols.filter(|it| (1..=BYTES_MAX).contains(&it.size()));
@@ -123,6 +150,6 @@ mod tests {
                 { name = "harness", dependencies = ["seed"] },
                 { name = "seed" },
             ]"#;
-        assert_eq!(Vec::from_iter(local_crates(lock_file)), ["my_log", "my_store"]);
+        assert_eq!(Vec::from_iter(local_packages(lock_file)), ["my-log", "my-store"]);
     }
 }

@@ -50,8 +50,13 @@ pub trait Mode: Send + Sync {
         &[]
     }
 
+    /// Whether one of those is in the test's own code.
+    fn is_of_test(&self, _static: &LocalStatic) -> bool {
+        false
+    }
+
     /// Gives the servers new copies of some of those. Only the work of `run_isolated` may call it.
-    fn separate_statics(&self, _statics: &'static [LocalStatic], _scope: StaticScope) {}
+    fn separate_statics(&self, _statics: &[&'static LocalStatic], _scope: StaticScope) {}
 
     /// What to look for if two runs of a seed differ.
     fn nondeterminism_advice(&self) -> String;

@@ -1,5 +1,8 @@
 //! Popular crates on the real tokio, with their own sockets, under the default faults.
 
+#[cfg(madsim)]
+mod statics;
+
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

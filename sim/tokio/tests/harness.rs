@@ -123,6 +123,7 @@ fn fixture_lenient() {
     server(Bug::None).client(complains_once).without_default_faults().seeds(0..2).run();
     let impatient = |it| async { tokio::time::timeout(ms(500), client(it)).await? };
     server(Bug::LostRequest).client(impatient).without_default_faults().seeds(0..2).run();
+    crate::shared_memory::with_shared_flag().run();
     with_echo(|_| async { Ok(()) }).host("spawner", |_| async { drop(tokio::spawn(echo())) }).run();
     with_echo(|cluster| async move {
         cluster.restart("server").await;
@@ -291,6 +292,7 @@ fn what_a_test_tolerates_or_misses_gets_a_warning() {
         "deadline has elapsed",
         "went back",
         "closure has returned",
+        "share the `static` tests::HAS_BOOTED",
         "also passes if all disks are wiped",
     ] {
         assert!(passed && output.contains(text), "{output}");

@@ -105,89 +105,24 @@ fn libraries_with_their_own_generators_follow_the_seed() {
     assert_eq!(of_seed(0), one);
 }
 
-/// The protocol of `register`, on hosts that never talk to each other.
-async fn register_in(value: &'static AtomicU64) -> std::io::Result<()> {
-    let listener = TcpListener::bind("0.0.0.0:7000").await?;
-    loop {
-        let (mut stream, _) = listener.accept().await?;
-        while let Ok(request) = stream.read_u64().await {
-            _ = stream.write_u64(value.fetch_max(request, Relaxed).max(request)).await;
-        }
-    }
-}
-
-/// Records nothing, so that only the script can judge the reply.
-async fn ask(host: &str, request: u64) -> std::io::Result<u64> {
-    let mut stream = TcpStream::connect((host, 7000)).await?;
-    stream.write_u64(request).await?;
-    stream.read_u64().await
-}
-
+/// Only a static of the service fails a test, so `sim/tests/libraries` has those cases.
 #[test]
-fn static_is_no_proof_of_replication() {
-    static TABLE: AtomicU64 = AtomicU64::new(1);
-    let sim = || {
-        Sim::new().hosts(2, |_| register_in(&TABLE)).seeds(0..1).script(|cluster| async move {
-            ask("n1", 7).await?;
-            cluster.power_loss("n1");
-            assert_eq!(ask("n2", 0).await?, 7);
-            Ok(())
-        })
-    };
-    assert_fails(sim(), &["share the `static` tests::TABLE", "feature `sim`"]);
-    assert_fails(sim().set("check.final_fault", "none"), &["tests::TABLE"]);
+fn hosts_may_share_a_static_of_the_test() {
+    with_shared_flag().run();
 }
 
-#[test]
-fn static_is_no_proof_of_durability_for_a_script_that_records_nothing() {
-    // It starts with a pointer, which each boot's copy needs too.
-    static LOG: Mutex<&[u64]> = Mutex::new(&[1]);
-    async fn serve() -> std::io::Result<()> {
-        let listener = TcpListener::bind("0.0.0.0:7000").await?;
-        loop {
-            let (mut stream, _) = listener.accept().await?;
-            if stream.read_u64().await? == 7 {
-                *LOG.lock().unwrap() = &[7];
-            }
-            let last = LOG.lock().unwrap()[0];
-            stream.write_u64(last).await?;
-        }
-    }
-    let sim = || {
-        Sim::new().host("server", |_| serve()).seeds(0..1).script(|cluster| async move {
-            ask("server", 7).await?;
-            cluster.restart("server").await;
-            assert_eq!(ask("server", 0).await?, 7);
-            Ok(())
-        })
-    };
-    assert_fails(sim(), &["tests::LOG", "check.final_fault"]);
-    sim().set("check.final_fault", "none").run();
-}
-
-#[test]
-fn script_may_watch_its_servers_through_a_static() {
-    static HIGHEST: AtomicU64 = AtomicU64::new(0);
-    let sim =
-        Sim::new().hosts(2, |_| register_in(&HIGHEST)).seeds(0..1).script(|cluster| async move {
-            cluster.power_loss("n1");
-            ask("n2", 7).await?;
-            assert_eq!(HIGHEST.load(Relaxed), 7);
-            Ok(())
-        });
-    sim.run();
-}
-
-#[test]
-fn static_may_guard_what_a_run_does_once() {
-    static LAST_THREAD: Mutex<Option<std::thread::ThreadId>> = Mutex::new(None);
-    let host = |_| {
-        let thread = Some(std::thread::current().id());
-        if std::mem::replace(&mut *LAST_THREAD.lock().unwrap(), thread) != thread {
-            assert_eq!(VALUE.with(|count| count.fetch_add(1, Relaxed)), 0, "initialised twice");
-        }
+/// Its second host serves only because the first has set a flag.
+pub fn with_shared_flag() -> Sim {
+    static HAS_BOOTED: AtomicU64 = AtomicU64::new(0);
+    let first = |_| {
+        HAS_BOOTED.store(1, Relaxed);
         echo()
     };
+    let second = |_| async {
+        sleep(ms(100)).await;
+        assert_eq!(HAS_BOOTED.load(Relaxed), 1);
+        echo().await
+    };
     let script = |_| async { Ok(ping(&mut TcpStream::connect("n2:7").await?).await?) };
-    Sim::new().hosts(2, host).seeds(0..1).script(script).run();
+    Sim::new().host("n1", first).host("n2", second).script(script).seeds(0..1)
 }

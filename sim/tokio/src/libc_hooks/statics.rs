@@ -19,7 +19,7 @@ static SEPARATION: OnceLock<Mutex<Separation>> = OnceLock::new();
 type Owner = (Option<Ipv4Addr>, Option<u64>);
 
 struct Separation {
-    statics: &'static [LocalStatic],
+    statics: Vec<&'static LocalStatic>,
     scope: StaticScope,
     /// The entry of `current` has the real values, because its own are in place.
     copies: BTreeMap<Owner, Vec<Vec<u8>>>,
@@ -38,7 +38,7 @@ pub(crate) fn find(test_crate: &str) -> &'static [LocalStatic] {
     })
 }
 
-pub(crate) fn separate(statics: &'static [LocalStatic], scope: StaticScope) {
+pub(crate) fn separate(statics: Vec<&'static LocalStatic>, scope: StaticScope) {
     assert!(super::fork::is_copy(), "the statics of the real process must not change");
     let separation = Separation { statics, scope, copies: BTreeMap::new(), current: None };
     assert!(SEPARATION.set(Mutex::new(separation)).is_ok(), "a copy makes one control run");
@@ -69,8 +69,8 @@ impl Separation {
                 self.statics.iter().zip(self.copies.entry(owner).or_insert_with(initial))
             {
                 let bytes = std::ptr::with_exposed_provenance_mut(place.address);
-                // SAFETY: it is a writable symbol of this length. The code that refers to it sees the
-                // same copy whenever it runs.
+                // SAFETY: it is a writable symbol of this length. A reference into it that the test has
+                // captured becomes invalid, which can crash only this copy of the process.
                 unsafe { std::ptr::swap_nonoverlapping(bytes, copy.as_mut_ptr(), copy.len()) };
             }
         }

@@ -34,7 +34,10 @@ impl BlockingPool {
     pub fn spawn(&self, host: &Host, mut handoff: OpFuture, work: BoxFuture) {
         let mut state = self.state.lock();
         state.job_count += 1;
-        let Some((waker, inbox)) = state.idle_workers.pop() else {
+        let idle_worker = state.idle_workers.pop();
+        // The host may drop the job at once, and its destructor may spawn another.
+        drop(state);
+        let Some((waker, inbox)) = idle_worker else {
             let worker = run_worker(self.state.clone(), Job { handoff: Some(handoff), work });
             self.thread.get_or_init(|| host.thread("blocking")).spawn("blocking", worker);
             return;

@@ -38,12 +38,24 @@ pub(super) fn is_release_build() -> bool {
 }
 
 /// Whether this binary is an integration test, and so has none of the service's own code.
-pub(super) fn is_integration_test() -> bool {
+fn is_integration_test() -> bool {
     let name = binary_name();
     let is_library = std::env::var("CARGO_PKG_NAME").is_ok_and(|it| it.replace('-', "_") == name);
     let Some(package) = std::env::var_os("CARGO_MANIFEST_DIR") else { return false };
     let path = PathBuf::from(package).join("tests").join(name);
     !is_library && (path.with_extension("rs").exists() || path.join("main.rs").exists())
+}
+
+/// The module that has the test's own code: an integration test's crate, or the module of a unit test.
+pub(super) fn own_module(test: &str, file: &str) -> String {
+    let crate_name = binary_name().replace('-', "_");
+    let is_outside_sources = !file.split('/').any(|directory| directory == "src");
+    match test.rsplit_once("::") {
+        Some((module, _)) if !is_outside_sources && !is_integration_test() => {
+            format!("{crate_name}::{module}")
+        }
+        _ => crate_name,
+    }
 }
 
 /// The command repeats the flags and the features, without which cargo might leave out the test and

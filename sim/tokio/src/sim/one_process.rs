@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::io::{self, Write};
+use std::panic::Location;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -54,6 +55,7 @@ pub(super) fn true_time() -> Duration {
     time.expect("this works only in the closures of a `Sim`").elapsed()
 }
 
+#[track_caller]
 fn run_with_watchdog(spec: Spec, closures: Closures) -> TestResult {
     let mode = OneProcess::new(&spec, closures, true);
     let environment = mode.environment.clone();
@@ -97,6 +99,7 @@ host::settings! {
 struct OneProcess {
     closures: Arc<Closures>,
     environment: Arc<Environment>,
+    test_module: String,
 }
 
 impl Mode for OneProcess {
@@ -145,8 +148,12 @@ impl Mode for OneProcess {
         libc_hooks::statics::find(&invocation::binary_name().replace('-', "_"))
     }
 
-    fn separate_statics(&self, statics: &'static [LocalStatic], scope: StaticScope) {
-        libc_hooks::statics::separate(statics, scope);
+    fn is_of_test(&self, found: &LocalStatic) -> bool {
+        found.path.strip_prefix(&self.test_module).is_some_and(|rest| rest.starts_with("::"))
+    }
+
+    fn separate_statics(&self, statics: &[&'static LocalStatic], scope: StaticScope) {
+        libc_hooks::statics::separate(statics.to_vec(), scope);
     }
 
     fn nondeterminism_advice(&self) -> String {
@@ -160,6 +167,7 @@ impl Mode for OneProcess {
 }
 
 impl OneProcess {
+    #[track_caller]
     fn new(spec: &Spec, closures: Closures, captures_output: bool) -> OneProcess {
         libraries::prepare_process();
         let environment = Environment {
@@ -168,11 +176,13 @@ impl OneProcess {
             captures_output,
             ..Environment::default()
         };
-        OneProcess { closures: Arc::new(closures), environment: Arc::new(environment) }
+        let test = invocation::test_name().unwrap_or_default();
+        let test_module = invocation::own_module(&test, Location::caller().file());
+        OneProcess { closures: Arc::new(closures), environment: Arc::new(environment), test_module }
     }
 
     async fn boot(self, host: Host, settings: ServerSettings, members: Members) -> io::Result<()> {
-        let OneProcess { closures, environment } = self;
+        let OneProcess { closures, environment, .. } = self;
         let names = &environment.names;
         if names.servers.is_empty() {
             // The test creates its own nodes.

@@ -42,7 +42,7 @@ pub(super) fn run(spec: Spec, closures: Closures) {
         invocation: invocation::of_this_test(),
         command,
         variables: test.variables(Role::Host),
-        module: own_module(&test.test, Location::caller().file()),
+        module: invocation::own_module(&test.test, Location::caller().file()),
     };
     match ask_simulator(&description) {
         Ok(Ok(summary)) => print!("{summary}"),
@@ -71,18 +71,6 @@ fn fingerprint(spec: &Spec, closures: &Closures) -> u64 {
     sites.extend(clients.iter().chain(setups).map(|it| it.site));
     sites.extend(scripts.iter().map(|it| it.site));
     replay::fingerprint(&sites, spec.host_names.iter().map(String::as_str))
-}
-
-/// The module that has the test's own code: an integration test's crate, or the module of a unit test.
-fn own_module(test: &str, file: &str) -> String {
-    let crate_name = invocation::binary_name().replace('-', "_");
-    let is_outside_sources = !file.split('/').any(|directory| directory == "src");
-    match test.rsplit_once("::") {
-        Some((module, _)) if !is_outside_sources && !invocation::is_integration_test() => {
-            format!("{crate_name}::{module}")
-        }
-        _ => crate_name,
-    }
 }
 
 /// The simulator's warnings go straight to the terminal, which shows them even if the test passes.
