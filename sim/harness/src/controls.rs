@@ -3,23 +3,25 @@
 //! caused, so each is isolated.
 
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
-use crate::explain::Test;
+use crate::explain::{Test, WITHOUT_FAULTS};
 use crate::local_statics::LocalStatic;
 use crate::mode::{StaticScope, USE_PROCESSES};
+use crate::statics_control::find_needed_static;
 use crate::wipe_control::WipeResult;
 
 /// A control run gets this much more than twice the time of the sweep.
 const TIME_MIN: Duration = Duration::from_secs(10);
-/// The most runs of the search for a static. A test that needs none of them takes one.
-const STATICS_RUNS_MAX: u32 = 64;
+/// Clients may reach a second server only after a fault, so this many seeds with faults are controls too.
+const FAULTY_SEED_COUNT: usize = 10;
 const NOT_DURABLE: &str =
     "If the service is not meant to be durable, call `.set(\"check.final_fault\", \"none\")`.";
 
 pub(crate) struct Controls<'a> {
     pub test: &'a Test,
-    pub seed: u64,
+    pub seeds: Range<u64>,
     pub sweep_time: Duration,
 }
 
@@ -32,14 +34,14 @@ impl Controls<'_> {
         let statics = self.test.context.mode.local_statics();
         let (of_test, of_service): (Vec<_>, Vec<_>) =
             statics.iter().partition(|it| self.test.context.mode.is_of_test(it));
-        if let Some(text) = self.explain_needed_static(&of_service, scope) {
+        if let Some(text) = self.explain_needed_static(of_service, scope, FAULTY_SEED_COUNT) {
             return Err(text + "\n");
         }
         if claims_durability {
             self.check_durability()?;
         }
         // That may be a store, but also a mock of shared storage, or a flag for the first boot.
-        if let Some(text) = self.explain_needed_static(&of_test, scope) {
+        if let Some(text) = self.explain_needed_static(of_test, scope, 0) {
             self.warn(&text);
         }
         Ok(())
@@ -64,19 +66,22 @@ impl Controls<'_> {
 
     fn explain_needed_static(
         &self,
-        statics: &[&'static LocalStatic],
+        statics: Vec<&'static LocalStatic>,
         scope: StaticScope,
+        faulty_seed_count: usize,
     ) -> Option<String> {
-        let mut runs = 0..STATICS_RUNS_MAX;
-        let mut passes = |statics: &[&'static LocalStatic], scope| {
-            runs.next().ok_or_else(|| io::Error::other("too many statics change the result"))?;
+        let mut seeds = vec![format!("{}{WITHOUT_FAULTS}", self.seeds.start)];
+        if self.test.context.spec.has_random_faults() {
+            seeds.extend(self.seeds.clone().take(faulty_seed_count).map(|seed| seed.to_string()));
+        }
+        let passes = |seed: &str, statics: &[&'static LocalStatic], scope| {
             let control = || {
                 self.test.context.mode.separate_statics(statics, scope);
-                self.test.passes_without_faults(self.seed).into()
+                self.test.outcome_of(seed).is_ok_and(|outcome| !outcome.failed()).into()
             };
             Ok(self.run_isolated(&control)?.map(|code| code != 0))
         };
-        let needed = find_needed_static(statics, scope, &mut passes);
+        let needed = find_needed_static(statics, &seeds, scope, &passes);
         let needed = needed.inspect_err(|error| self.warn_of_failure(error)).ok()??;
         let (owner, other_way) = match scope {
             StaticScope::Boot => ("boot of a host", NOT_DURABLE),
@@ -93,7 +98,7 @@ impl Controls<'_> {
 
     /// Runs the control of [`crate::wipe_control`], which also covers memory that is not a static.
     fn check_durability(&self) -> Result<(), String> {
-        let Controls { test, seed, .. } = *self;
+        let (test, seed) = (self.test, self.seeds.start);
         let control = || test.run_wipe_control(seed).unwrap_or(WipeResult::NothingSurvived) as u8;
         let advice = format!(
             "Look for a `static`, a `thread_local!` or a captured value that holds the data, and \
@@ -115,33 +120,5 @@ impl Controls<'_> {
             ));
         }
         Ok(())
-    }
-}
-
-/// Finds a static that the servers must share for the test to pass. `passes` makes a run in which some
-/// statics are separated, and returns nothing if that crashes.
-///
-/// A separate copy also lacks what the test has set before, and the clients cannot watch it. So each
-/// static is judged alone, and only if the test passes when the servers have one new copy in common.
-fn find_needed_static<T: Copy>(
-    statics: &[T],
-    scope: StaticScope,
-    passes: &mut impl FnMut(&[T], StaticScope) -> io::Result<Option<bool>>,
-) -> io::Result<Option<T>> {
-    if statics.is_empty() {
-        return Ok(None);
-    }
-    match (passes(statics, scope)?, statics) {
-        (Some(true), _) | (None, [_]) => Ok(None),
-        (Some(false), [only]) => {
-            Ok((passes(statics, StaticScope::AllServers)? == Some(true)).then_some(*only))
-        }
-        _ => {
-            let (first, second) = statics.split_at(statics.len() / 2);
-            match find_needed_static(first, scope, passes)? {
-                None => find_needed_static(second, scope, passes),
-                found => Ok(found),
-            }
-        }
     }
 }

@@ -201,10 +201,6 @@ impl Test {
         Ok(if has_passed { control.result() } else { WipeResult::NothingSurvived })
     }
 
-    pub fn passes_without_faults(&self, seed: u64) -> bool {
-        self.outcome_of(&format!("{seed}{WITHOUT_FAULTS}")).is_ok_and(|outcome| !outcome.failed())
-    }
-
     /// Says where two runs of a seed differ, after the report of one of them if that fails.
     pub fn explain_nondeterminism(&self, seed: &str) -> Result<String, Error> {
         let mut run = self.run_of_seed(seed)?;

@@ -21,6 +21,7 @@ mod scenario;
 mod script;
 mod script_faults;
 pub mod server;
+mod statics_control;
 mod symbols;
 mod test;
 mod unwritten_keys;

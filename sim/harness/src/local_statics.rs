@@ -16,6 +16,7 @@ const BYTES_MAX: u64 = 16 << 10;
 const SIMULATOR: &str = "wavetank-tokio";
 
 /// A writable static of the executable.
+#[derive(PartialEq)]
 pub struct LocalStatic {
     /// Its crate and the name that the source has.
     pub name: String,

@@ -199,7 +199,7 @@ fn conclude_without_failure(
         });
     }
     if test.context.mode.shares_memory() && !spec.creates_own_nodes() {
-        let controls = Controls { test, seed: result.requested_seeds.range.start, sweep_time };
+        let controls = Controls { test, seeds: result.requested_seeds.range.clone(), sweep_time };
         return Ok(controls.run().map(|()| summary));
     }
     Ok(Ok(summary))

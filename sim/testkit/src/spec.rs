@@ -36,16 +36,21 @@ impl Spec {
         self.default_faults.unwrap_or(self.script_count == 0)
     }
 
+    /// Whether the seeds get any faults besides those of the scripts.
+    pub fn has_random_faults(&self) -> bool {
+        self.has_default_faults() || !self.faults.is_empty()
+    }
+
     /// Whether the test has nothing but scripts, which create madsim's nodes and inject all faults.
     pub fn creates_own_nodes(&self) -> bool {
-        let has_faults = self.has_default_faults() || !self.faults.is_empty();
-        self.host_names.is_empty() && self.client_count + self.setup_count == 0 && !has_faults
+        self.host_names.is_empty()
+            && self.client_count + self.setup_count == 0
+            && !self.has_random_faults()
     }
 
     /// The seeds, unless the environment chooses others.
     pub fn seeds(&self) -> Range<u64> {
-        let has_random_faults = self.has_default_faults() || !self.faults.is_empty();
-        self.seeds.clone().unwrap_or(if has_random_faults { 0..100 } else { 0..20 })
+        self.seeds.clone().unwrap_or(if self.has_random_faults() { 0..100 } else { 0..20 })
     }
 
     /// The length of the load.

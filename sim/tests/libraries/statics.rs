@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use static_store::{REQUESTS, STEP};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use wavetank_tokio::sim::{Cluster, Result, Sim};
+use wavetank_tokio::sim::{Client, Cluster, Fault, Result, Sim};
 
 async fn serve() -> Result {
     static HAS_LOGGER: AtomicBool = AtomicBool::new(false);
@@ -26,7 +26,7 @@ async fn ask(number: u8, request: u64) -> std::io::Result<u64> {
     stream.read_u64().await
 }
 
-/// Returns the message of the test's failure. All scripts write 7, because they share the register.
+/// Returns the message of the test's failure. All tests write 7, because they share the register.
 fn failure_of<F>(claims_durability: bool, script: fn(Cluster) -> F) -> Option<String>
 where
     F: Future<Output = Result> + 'static,
@@ -75,4 +75,21 @@ fn settings_loggers_metrics_and_caches_may_be_statics() {
         Ok(())
     });
     assert_eq!(failure, None);
+}
+
+#[test]
+fn static_is_no_proof_for_a_client_that_fails_over_only_after_a_fault() {
+    STEP.get_or_init(|| 1);
+    let client = |client: Client| async move {
+        if client.run == 0 {
+            ask(1, 7).await?;
+        } else if ask(1, 0).await.is_err() {
+            assert_eq!(ask(2, 0).await?, 7);
+        }
+        Ok(())
+    };
+    let sim = Sim::new().hosts(2, |_| serve()).client(client).without_default_faults().seeds(0..3);
+    let sim = sim.fault(Fault::crash().on("n1")).set("check.final_fault", "none");
+    let panic = catch_unwind(AssertUnwindSafe(|| sim.run())).unwrap_err();
+    assert!(panic.downcast::<String>().unwrap().contains("static_store::TABLE"));
 }
