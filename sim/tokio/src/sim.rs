@@ -5,7 +5,7 @@ mod client;
 mod closures;
 mod cluster;
 mod error;
-pub(crate) mod executable;
+mod executable;
 mod host;
 mod invocation;
 #[cfg(madsim)]

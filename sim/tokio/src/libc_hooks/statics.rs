@@ -27,13 +27,12 @@ struct Separation {
 }
 
 /// The statics of the test's crate and of its workspace.
-pub(crate) fn find(test_crate: &str) -> &'static [LocalStatic] {
+pub(crate) fn find(load_address: usize, test_crate: &str) -> &'static [LocalStatic] {
     static STATICS: OnceLock<Vec<LocalStatic>> = OnceLock::new();
     STATICS.get_or_init(|| {
         // SAFETY: nothing can write to the file of a running program.
         let map = |file| unsafe { memmap2::Mmap::map(&file) };
         let executable = std::fs::File::open("/proc/self/exe").and_then(map);
-        let load_address = crate::sim::executable::addresses().load;
         executable.map_or(Vec::new(), |bytes| local_statics::find(&bytes, load_address, test_crate))
     })
 }

@@ -5,7 +5,7 @@
 use std::ffi::{c_int, c_void};
 
 #[derive(Default)]
-pub(crate) struct Addresses {
+pub(super) struct Addresses {
     /// What to add to the address of a symbol.
     pub load: usize,
     /// The start of its thread-local storage for this thread.
@@ -13,7 +13,7 @@ pub(crate) struct Addresses {
     pub thread_locals: usize,
 }
 
-pub(crate) fn addresses() -> Addresses {
+pub(super) fn addresses() -> Addresses {
     unsafe extern "C" fn first(info: *mut libc::dl_phdr_info, _: usize, out: *mut c_void) -> c_int {
         // SAFETY: glibc passes a valid `info`, and `out` is the value below.
         unsafe {

@@ -26,6 +26,7 @@ use testkit::protocol::{Assignment, Link, Reply, Request, TestResult};
 use testkit::spec::Spec;
 
 use super::closures::Closures;
+use super::executable;
 use super::invocation::{self, FAILURE_HEADLINE};
 use crate::libc_hooks::{self, thread::spawn_uncaptured};
 use crate::machine::runtime::run_main;
@@ -145,7 +146,8 @@ impl Mode for OneProcess {
     }
 
     fn local_statics(&self) -> &'static [LocalStatic] {
-        libc_hooks::statics::find(&invocation::binary_name().replace('-', "_"))
+        let test_crate = invocation::binary_name().replace('-', "_");
+        libc_hooks::statics::find(executable::addresses().load, &test_crate)
     }
 
     fn is_of_test(&self, found: &LocalStatic) -> bool {
