@@ -10,6 +10,7 @@ mod harness;
 mod idle_clients;
 mod lease;
 mod libc_sockets;
+mod locked_keys;
 mod madsim_code;
 mod network;
 mod register;
