@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 300
     # The tests run the servers of Debian 12, and need network namespaces and `perf trace`.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --volume /sys/kernel/tracing:/sys/kernel/tracing
     steps:
       - uses: actions/checkout@v6
@@ -37,7 +37,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

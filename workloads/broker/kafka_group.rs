@@ -158,7 +158,7 @@ impl WorkloadRun for KafkaGroupLoad {
             let mut member =
                 Member::new(&client.host, &thread, &cluster, self.member_config(&client));
             let batches = AtomicU64::new(0);
-            for incarnation in 0.. {
+            for incarnation in 0..u64::MAX {
                 let mut rng = client.host.rng("group_life", incarnation);
                 let stays = timing::sample_duration(self.params.stays, &mut rng);
                 let stays = if stays.is_zero() || self.has_churn_ended(&client, began) {

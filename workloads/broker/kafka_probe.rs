@@ -74,7 +74,7 @@ impl WorkloadRun for KafkaProbeLoad {
             let thread = client.host.thread(kafka::IO_THREAD);
             let mut probe =
                 ProtocolProbe::new(&client.host, &thread, &client.members, self.settings);
-            for op in 0.. {
+            for op in 0..u64::MAX {
                 if !client.skips_op(op) {
                     client.record_invocation(op, "script", "", 0);
                     let passed = probe.run_script(op).await;

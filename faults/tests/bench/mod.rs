@@ -54,7 +54,7 @@ impl WorkloadRun for IdleWorkload {
                 return std::future::pending().await;
             };
             let clock = client.host.clock();
-            for n in 0.. {
+            for n in 0..u64::MAX {
                 samples.lock().unwrap().push((
                     client.number,
                     n * 10,

@@ -120,7 +120,7 @@ impl TrafficNode {
     /// Sends to one peer forever, alternating between the message classes `even` and `odd`.
     async fn send_loop(self, peer: String) {
         let clock = self.host.clock();
-        for connection in 0.. {
+        for connection in 0..u64::MAX {
             clock.sleep(ms(1)).await;
             let at = Addr(format!("{peer}:1"));
             let dial = self.host.net().dial(&at, ms(20), self.traffic.transport).await;

@@ -149,7 +149,7 @@ impl StoreNode {
 }
 
 async fn accept_connections(node: Arc<StoreNode>, listener: Listener) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         match listener.accept().await {
             Ok(conn) if node.connections.lock().len() as u64 >= node.config.own.max_clients => {
                 conn.split().0.abort();

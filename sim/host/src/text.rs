@@ -143,14 +143,14 @@ struct Utf16Reader<R> {
 impl<R: Read> Utf16Reader<R> {
     fn decode_chunk(&mut self) -> io::Result<Vec<u8>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-        let unit = |pair: &[u8]| match self.big_endian {
-            true => u16::from_be_bytes([pair[0], pair[1]]),
-            false => u16::from_le_bytes([pair[0], pair[1]]),
+        let unit = |pair: &[u8; 2]| match self.big_endian {
+            true => u16::from_be_bytes(*pair),
+            false => u16::from_le_bytes(*pair),
         };
         let mut bytes = Vec::new();
         self.source.by_ref().take(UTF16_CHUNK_BYTES).read_to_end(&mut bytes)?;
         // Do not split a surrogate pair.
-        if bytes.chunks_exact(2).next_back().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
+        if bytes.as_chunks().0.last().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
             self.source.by_ref().take(2).read_to_end(&mut bytes)?;
         }
         if bytes.len() % 2 == 1 {
@@ -158,7 +158,8 @@ impl<R: Read> Utf16Reader<R> {
                 "invalid UTF-16: the file ends in the middle of a character; save it as UTF-8",
             ));
         }
-        let text: Result<String, _> = char::decode_utf16(bytes.chunks_exact(2).map(unit)).collect();
+        let text: Result<String, _> =
+            char::decode_utf16(bytes.as_chunks().0.iter().map(unit)).collect();
         text.map(String::into_bytes)
             .map_err(|_| invalid("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
     }

@@ -87,7 +87,7 @@ pub(crate) struct CacheWriter {
 impl CacheWriter {
     /// Replaces an index atomically. The checksum makes an fsync unnecessary.
     pub fn write_index(&self, path: &Path, value: &impl Serialize) -> Result<()> {
-        let body = postcard::to_allocvec(value).expect("an index is plain data");
+        let body = postcard::to_vec(value).expect("an index is plain data");
         let staged = self.staging.join("index");
         fs::write(&staged, [FORMAT, &crc32fast::hash(&body).to_le_bytes(), &body].concat())
             .and_then(|()| fs::rename(&staged, path))

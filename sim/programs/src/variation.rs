@@ -51,7 +51,10 @@ impl Installation {
             reuses_inode_numbers: rng.below(4) != 0,
             tick: Duration::from_millis(choose(&mut rng, &[1, 4, 10])),
             has_coarse_file_times: rng.below(2) == 0,
-            fixed_first_pid: Some(rng.between(2, 100) as Pid).filter(|_| rng.below(4) == 0),
+            fixed_first_pid: {
+                let pid = rng.between(2, 100) as Pid;
+                (rng.below(4) == 0).then_some(pid)
+            },
         }
     }
 }

@@ -24,6 +24,6 @@ impl MadsimHeartbeat {
 
     /// Returns the number of calls since the simulator last had control.
     pub fn inspect(&self) -> u32 {
-        self.0.fetch_update(Relaxed, Relaxed, |count| (count > 0).then(|| count + 1)).unwrap_or(0)
+        self.0.try_update(Relaxed, Relaxed, |count| (count > 0).then(|| count + 1)).unwrap_or(0)
     }
 }

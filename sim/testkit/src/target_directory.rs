@@ -20,7 +20,7 @@ mod tests {
         let target = std::env::temp_dir().join(format!("untagged-{}", std::process::id()));
         std::fs::create_dir_all(&target).unwrap();
         std::fs::write(target.join(".rustc_info.json"), "{}").unwrap();
-        let found = target_directory(&target.join("debug/deps/test"));
+        let found = target_directory(&target.join("debug/build/store/0123/out/test"));
         std::fs::remove_dir_all(&target).unwrap();
         assert_eq!(found, target);
     }

@@ -51,7 +51,10 @@ fn session_in_the_manual_stops_in_the_node() {
     assert!(stops(&stderr)[0].contains(" votes for "), "{stderr}");
     let frames = session.lines().filter(|line| line.starts_with('#'));
     let functions: Vec<&str> = frames.filter_map(|line| line.split(' ').rfind(is_path)).collect();
-    assert!(functions.iter().any(|name| name.starts_with("raft_driver::")), "{functions:?}");
+    assert!(functions.iter().any(|name| name.starts_with("<raft_driver::")), "{functions:?}");
+    // gdb prints a crate as `NAME[HASH]`.
+    let stdout: String =
+        stdout.split('[').map(|it| it.split_once(']').map_or(it, |(_, rest)| rest)).collect();
     for function in functions {
         assert!(stdout.contains(function), "no frame of {function}\n{stdout}");
     }

@@ -117,7 +117,7 @@ async fn commit(host: Host, config: Config, waiting: Waiting, members: Members) 
 }
 
 async fn reindex(host: Host, us: u64) {
-    for round in 0.. {
+    for round in 0..u64::MAX {
         pause_randomly(&host, "reindex", round, 20_000).await;
         compute(&host, "front", "reindex", us).await;
     }
@@ -125,7 +125,7 @@ async fn reindex(host: Host, us: u64) {
 
 async fn compact(host: Host, kb: u64) -> io::Result<()> {
     let table = host.disk().open("table", OpenMode::CreateIfMissing).await?;
-    for round in 0.. {
+    for round in 0..u64::MAX {
         pause_randomly(&host, "compact", round, 20_000).await;
         table.write_at(CLASS, vec![(0, zeros(kb))]).await?;
         table.sync(CLASS).await?;

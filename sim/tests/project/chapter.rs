@@ -72,9 +72,9 @@ impl Chapter {
 
     fn blocks(&self) -> Vec<Block<'_>> {
         let parts: Vec<&str> = self.text.split("```").collect();
-        let blocks = parts.chunks_exact(2).map(|pair| {
-            let comment = pair[0].lines().last().and_then(|line| line.strip_prefix("<!-- test: "));
-            let (language, body) = pair[1].split_once('\n').unwrap();
+        let blocks = parts.as_chunks().0.iter().map(|[before, block]| {
+            let comment = before.lines().last().and_then(|line| line.strip_prefix("<!-- test: "));
+            let (language, body) = block.split_once('\n').unwrap();
             Block { directives: comment.unwrap_or("").trim_end_matches(" -->"), language, body }
         });
         blocks.collect()

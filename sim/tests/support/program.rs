@@ -41,13 +41,7 @@ pub fn build_example(name: &str) -> PathBuf {
         build.arg("--release");
     }
     assert!(build.status().is_ok_and(|s| s.success()), "the example failed to build");
-    let tests = std::env::current_exe().expect("a test has a path");
-    tests
-        .ancestors()
-        .nth(2)
-        .expect("`deps` and `examples` have the same parent directory")
-        .join("examples")
-        .join(name)
+    Path::new(env!("CARGO_BIN_EXE_wavetank")).with_file_name("examples").join(name)
 }
 
 /// Runs `wavetank` in the project root.

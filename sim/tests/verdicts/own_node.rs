@@ -73,7 +73,7 @@ async fn run_node(host: Host, _: NoParams, members: Members) -> io::Result<()> {
     let log = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
     let records = log.read_at(0, log.len().await?).await?.to_bytes();
-    let table = records.chunks_exact(2).map(|record| (record[0], (0, record[1]))).collect();
+    let table = records.as_chunks().0.iter().map(|&[key, value]| (key, (0, value))).collect();
     let store = Arc::new(Store { log, table: Mutex::new(table) });
     let listener = host.net().listen(&members.all[0].client_addr).await?;
     loop {

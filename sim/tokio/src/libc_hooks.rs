@@ -91,7 +91,6 @@ type Text = *const c_char;
 type Opaque = *mut c_void;
 
 hooks! {
-    fn open(path: Text, flags: c_int, mode: c_uint) -> c_int => on_open(to_path(path), flags);
     fn open64(path: Text, flags: c_int, mode: c_uint) -> c_int => on_open(to_path(path), flags);
     fn openat(at: c_int, path: Text, flags: c_int, mode: c_uint) -> c_int =>
         on_open(to_path(path), flags);
@@ -241,8 +240,8 @@ hooks! {
     fn recvmsg(fd: c_int, message: *mut msghdr, flags: c_int) -> isize, if is_simulated_fd(fd) =>
         Some(sockets::recvmsg(fd, &mut *message, flags));
 
-    fn write(fd: c_int, data: *const u8, len: usize) -> isize, if is_simulated_fd(fd) || is_simulated() => {
-        let data = sockets::slice(data, len);
+    fn write(fd: c_int, data: *const c_void, len: usize) -> isize, if is_simulated_fd(fd) || is_simulated() => {
+        let data = sockets::slice(data.cast::<u8>(), len);
         if is_simulated_fd(fd) {
             Some(sockets::send(fd, data, 0, None))
         } else {
@@ -257,6 +256,14 @@ hooks! {
         if is_simulated_fd(fd) => Some(sockets::send(fd, sockets::slice(data, len), flags, address::read(to, to_len)));
     fn sendmsg(fd: c_int, message: *const msghdr, flags: c_int) -> isize, if is_simulated_fd(fd) =>
         Some(sockets::sendmsg(fd, &*message, flags));
+}
+
+/// Not in [`hooks`], because rustc requires the exact signature of this function.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn open(path: Text, flags: c_int, mut rest: ...) -> c_int {
+    let has_mode = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: with either flag, the caller passes a mode. On 64-bit Linux, `open64` is `open`.
+    unsafe { open64(path, flags, if has_mode { rest.next_arg() } else { 0 }) }
 }
 
 /// Not in [`hooks`], because before glibc 2.36 `dlsym` finds a version that rejects a null `out`.

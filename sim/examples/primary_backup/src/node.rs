@@ -204,8 +204,8 @@ async fn recover_log(host: &Host) -> io::Result<(File, Vec<LogEntry>)> {
     let file = host.disk().open("log", OpenMode::CreateIfMissing).await?;
     host.disk().sync_dir().await?;
     let numbers = decode_u64s(&file.read_at(0, file.len().await?).await?);
-    let valid =
-        numbers.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some([r[0], r[1], r[2]]));
+    let (records, _) = numbers.as_chunks::<4>();
+    let valid = records.iter().map_while(|r| (r[3] == checksum(r)).then_some([r[0], r[1], r[2]]));
     let log: Vec<LogEntry> = valid.collect();
     file.truncate(log.len() as u64 * RECORD_SIZE).await?;
     file.sync(LOG_IO_CLASS).await?;
@@ -429,7 +429,7 @@ mod tests {
     fn torn_record_fails_its_checksum() {
         let whole = decode_u64s(&encode_records(&[[1, VIEW_MARKER_KEY, 0], [1, 7, 9]]));
         let count_valid = |words: &[u64]| {
-            words.chunks_exact(4).map_while(|r| (r[3] == checksum(r)).then_some(())).count()
+            words.as_chunks::<4>().0.iter().take_while(|&r| r[3] == checksum(r)).count()
         };
         assert_eq!(count_valid(&whole), 2);
         assert_eq!(count_valid(&whole[..7]), 1, "the last record is truncated");

@@ -120,7 +120,8 @@ fn mutate(mut tar: Vec<u8>, edits: &[(Index, u8)]) -> Vec<u8> {
     for (index, byte) in edits {
         tar[*index.get(&positions)] = *byte;
     }
-    for block in tar.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar")) {
+    let (blocks, _) = tar.as_chunks_mut::<512>();
+    for block in blocks.iter_mut().filter(|block| block[257..].starts_with(b"ustar")) {
         let mut header = tar::Header::from_byte_slice(block).clone();
         header.set_cksum();
         block.copy_from_slice(header.as_bytes());

@@ -255,7 +255,7 @@ impl Socket {
         if (level, name) == tcp_level(TcpOption::TCP_INFO) {
             return Ok(self.tcp_info());
         }
-        let option = Some(SocketOption(name)).filter(|_| level == OptionLevel::SOL_SOCKET);
+        let option = (level == OptionLevel::SOL_SOCKET).then_some(SocketOption(name));
         let value = match option {
             Some(SocketOption::SO_ERROR) => self.take_error().map_or(0, |errno| errno.0),
             Some(SocketOption::SO_TYPE) => self.kind.0,

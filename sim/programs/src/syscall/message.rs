@@ -112,9 +112,7 @@ fn passed_files(
         .filter(|message| {
             (message.level, message.kind) == RIGHTS && socket.domain == Domain::AF_UNIX
         })
-        .flat_map(|message| {
-            message.data.chunks_exact(size_of::<i32>()).filter_map(i32::from_prefix)
-        })
+        .flat_map(|message| message.data.as_chunks().0.iter().copied().map(i32::from_ne_bytes))
         .map(|fd| ctx.file_or_path(Fd(fd)))
         .collect()
 }

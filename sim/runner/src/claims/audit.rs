@@ -43,7 +43,7 @@ pub fn sibling_scenario_pairs(all: &[Arc<Scenario>]) -> Vec<ScenarioPair<'_>> {
         pairs.extend(
             fix.filter(|c| has_claims(scenario) || has_claims(c)).map(|fix| (scenario, fix)),
         );
-        let like = Some(&*scenario.head.like.0).filter(|_| !scenario.claims.rows.is_empty());
+        let like = (!scenario.claims.rows.is_empty()).then_some(&*scenario.head.like.0);
         let baseline = scenario.claims.sibling_of.as_deref().or(like).and_then(named);
         pairs.extend(baseline.map(|baseline| (baseline, scenario)));
     }

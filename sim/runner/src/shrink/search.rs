@@ -265,8 +265,9 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
             budget.runs_max -= count;
             result_so_far.runs += count;
             let run = |i: usize| runner.reproduce_failure(&cases[i], Cancellation::when(&is_over));
+            let outcomes = parallel_map(cases.len(), cases.len(), run);
             // A cancelled candidate must not count as one that passes.
-            results = Some(parallel_map(cases.len(), cases.len(), run)).filter(|_| !is_over());
+            results = (!is_over()).then_some(outcomes);
         }
         result_so_far.stopped_early |= results.is_none();
         results

@@ -230,7 +230,7 @@ fn find_abilities(
         Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
     let tries_deletes = !is_set(user_settings, "deletes");
     let value_sizes: &[u64] = if is_set(user_settings, "value_size") { &[] } else { &VALUE_SIZES };
-    let in_flight = Some(in_flight).filter(|_| !is_set(user_settings, "in_flight"));
+    let in_flight = (!is_set(user_settings, "in_flight")).then_some(in_flight);
     let all = probe
         .with(tries_deletes, value_sizes.first().copied().unwrap_or(0))
         .with_in_flight(in_flight);

@@ -34,8 +34,9 @@ pub struct MemberProcessArgs {
 
 /// Builds the member list from two addresses per member: one for peers, then one for clients.
 pub fn members_from_addresses(me: u64, addresses: &[String]) -> Members {
-    let member = |(id, pair): (u64, &[String])| Member::new(id, pair[0].as_str(), pair[1].as_str());
-    Members { me, all: (1..).zip(addresses.chunks_exact(2)).map(member).collect() }
+    let member =
+        |(id, pair): (u64, &[String; 2])| Member::new(id, pair[0].as_str(), pair[1].as_str());
+    Members { me, all: (1..).zip(addresses.as_chunks().0).map(member).collect() }
 }
 
 /// Exits this process when its stdin is closed, which happens however the parent terminates.

@@ -73,8 +73,7 @@ impl TuningDefaults {
             derivations: read_list(r, "derive", Derivation::parse),
             variation: read_value(r, "vary", Variation::parse),
             bounds: read_list(r, "bounds", Bound::parse),
-            disruptions: Some(read_list(r, "survive", TolerableFault::parse))
-                .filter(|_| has_disruptions),
+            disruptions: has_disruptions.then_some(read_list(r, "survive", TolerableFault::parse)),
             faults_at: read_value(r, "faults_at", parse_duration_range),
             keys: scenario.keys().filter_map(set_key).collect(),
         };

@@ -4,7 +4,6 @@
 
 use std::mem::size_of;
 
-use kafka_protocol::messages::*;
 use proptest::prelude::*;
 use proptest::sample::Index;
 

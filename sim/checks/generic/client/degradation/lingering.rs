@@ -184,7 +184,7 @@ mod tests {
             let started_ns = if ms < started_ms { 0 } else { started_ms * MS };
             tracker.record_attempt(
                 &write,
-                Some(&fault).filter(|_| (2_000..=back_ms).contains(&ms)),
+                (2_000..=back_ms).contains(&ms).then_some(&fault),
                 started_ns,
             );
         }

@@ -200,8 +200,8 @@ impl InitialStack {
 
     /// The value of an entry of the auxiliary vector, or 0.
     fn auxv(&self, kind: u64) -> u64 {
-        let mut entries = self.words[self.auxv.clone()].chunks_exact(2);
-        entries.find(|entry| entry[0] == kind).map_or(0, |entry| entry[1])
+        let (entries, _) = self.words[self.auxv.clone()].as_chunks();
+        entries.iter().find(|[key, _]| *key == kind).map_or(0, |[_, value]| *value)
     }
 
     /// The address of the first string that the words from `index` on point to.

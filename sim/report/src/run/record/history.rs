@@ -75,7 +75,7 @@ impl JepsenHistory {
     fn on_client_event(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::Invoked { client, op, kind, key, value } => {
-                let value = Some(*value).filter(|_| *kind != "delete");
+                let value = (*kind != "delete").then_some(*value);
                 let key = key.clone();
                 let invoke_sequence_and_time = self.last_event_seq_and_time;
                 let invoked = KeyOperation {
