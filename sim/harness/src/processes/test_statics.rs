@@ -5,7 +5,7 @@ use std::ops::Range;
 use object::{Object, ObjectSection, ObjectSymbol, SectionKind, SymbolKind};
 use testkit::protocol::TestStatic;
 
-use crate::symbols::{declared_name, path_of};
+use crate::symbols::{declared_name, is_in_module, path_of};
 
 /// A larger static is watched only in its first bytes, because each poll compares them.
 const WATCHED_BYTES_MAX: u64 = 4_096;
@@ -29,11 +29,25 @@ pub(super) struct NamedStatic {
 }
 
 /// The path of a symbol without its hash, if it is in `module`.
-fn path_in(module: &str, symbol: &str) -> Option<String> {
+fn path_in(module: &str, symbol: &str, kind: SymbolKind) -> Option<String> {
     // Both schemes of mangling have the crate's name, and demangling is the slow part.
     let crate_name = module.split("::").next()?;
     let path = symbol.contains(crate_name).then(|| path_of(symbol))?;
-    path.strip_prefix(module)?.starts_with("::").then_some(path)
+    // A library's generic function may name the test's types, but a library's static cannot.
+    let path = if kind == SymbolKind::Text { without_generics(&path) } else { path };
+    is_in_module(module, &path).then_some(path)
+}
+
+/// `path` without generic arguments, so that the instances of a generic function are equal.
+fn without_generics(path: &str) -> String {
+    let mut depth = 0_usize;
+    let is_outside = |c: &char| {
+        depth += usize::from(*c == '<');
+        let is_outside = depth == 0;
+        depth = depth.saturating_sub(usize::from(*c == '>'));
+        is_outside
+    };
+    path.replace("->", "").chars().filter(is_outside).collect()
 }
 
 /// Whether x86-64 `code` at `address` may have a RIP-relative operand in `target`. Any four bytes
@@ -65,7 +79,7 @@ impl TestStatics {
             .symbols()
             .filter(|symbol| symbol.size() > 0)
             .filter_map(|symbol| {
-                let path = path_in(module, symbol.name().ok()?)?;
+                let path = path_in(module, symbol.name().ok()?, symbol.kind())?;
                 Some((file.section_by_index(symbol.section_index()?).ok()?, symbol, path))
             })
             .collect();
@@ -111,6 +125,14 @@ impl TestStatics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn instances_of_a_generic_function_are_equal() {
+        let plain = without_generics("sim::next::<u8>::{closure#0}");
+        assert_eq!(plain, without_generics("sim::next::<fn() -> Vec<u8>>::{closure#0}"));
+        assert_ne!(plain, without_generics("sim::next::<u8>::{closure#1}"));
+        assert_ne!(without_generics("sim::Log<u8>>::get"), without_generics("sim::Log<u8>>::put"));
+    }
 
     #[test]
     fn operands_are_found_with_and_without_an_immediate() {

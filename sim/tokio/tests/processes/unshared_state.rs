@@ -119,3 +119,17 @@ fn constants_and_private_counters_are_no_error() {
     };
     on_two_hosts(main).run();
 }
+
+#[test]
+fn counter_of_a_generic_function_is_private() {
+    fn next_id<T>() -> u64 {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        NEXT_ID.fetch_add(size_of::<T>() as u64, Relaxed)
+    }
+    let main = |host: Host| async move {
+        if host.id == 1 {
+            assert_eq!((next_id::<u8>(), next_id::<u16>()), (0, 1));
+        }
+    };
+    on_two_hosts(main).run();
+}
