@@ -33,8 +33,13 @@ pub(super) fn binary_name() -> String {
 
 /// The profile may have debug assertions, so this goes by cargo's directory.
 pub(super) fn is_release_build() -> bool {
-    let executable = std::env::current_exe().unwrap_or_default();
-    executable.ancestors().take(3).any(|directory| directory.ends_with("release"))
+    is_in_release_directory(&std::env::current_exe().unwrap_or_default())
+}
+
+/// A test is in `PROFILE/build/PACKAGE/HASH/out`, and a program in `PROFILE` or `PROFILE/examples`.
+fn is_in_release_directory(executable: &Path) -> bool {
+    let ends_with = |up, name| executable.ancestors().nth(up).is_some_and(|it| it.ends_with(name));
+    ends_with(4, "release/build") || ends_with(1, "release") || ends_with(2, "release")
 }
 
 /// Whether this binary is an integration test, and so has none of the service's own code.
@@ -104,6 +109,14 @@ fn quote(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn profile_is_read_from_the_path() {
+        let is_release = |path| is_in_release_directory(Path::new(path));
+        assert!(is_release("/target/release/build/store/0123/out/sim-0123"));
+        assert!(is_release("/target/release/examples/tank"));
+        assert!(!is_release("/release/target/debug/build/release/0123/out/sim-0123"));
+    }
 
     #[test]
     fn features_of_the_command_line_are_repeated() {
