@@ -37,9 +37,7 @@ def producers(servers, topic, codec):
     yield "kafka-python", python("client.py", "kafka-python", "produce", servers, topic, codec)
     if codec in ["none", "gzip", "snappy"]:
         yield "kafkajs", ["node", str(HERE / "client.js"), servers, topic, codec]
-    # Its zstd needs Node.js 22.
-    if codec != "zstd":
-        yield "platformatic", ["node", str(HERE / "platformatic.mjs"), "produce", servers, topic, codec]
+    yield "platformatic", ["node", str(HERE / "platformatic.mjs"), "produce", servers, topic, codec]
 
 
 def consumers(servers, topic):
