@@ -9,12 +9,13 @@ mod state_machine;
 mod wal;
 
 use std::collections::BTreeMap;
-use std::io::Cursor;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use openraft::error::Fatal;
-use openraft::{BasicNode, SnapshotPolicy, StorageError};
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::type_config::alias::{EntryOf, LogIdOf};
+use openraft::{BasicNode, SnapshotPolicy};
 use tokio::net::TcpListener;
 
 pub use crate::api::Reply;
@@ -25,10 +26,9 @@ use crate::state_machine::StateMachine;
 
 openraft::declare_raft_types!(Types: D = Put, R = ());
 
-type Raft = openraft::Raft<Types>;
-type Entry = openraft::Entry<Types>;
-type LogId = openraft::LogId<u64>;
-type StorageResult<T> = std::result::Result<T, StorageError<u64>>;
+type Raft = openraft::Raft<Types, StateMachine>;
+type Entry = EntryOf<Types>;
+type LogId = LogIdOf<Types>;
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 pub struct Config {
@@ -42,15 +42,15 @@ pub struct Config {
     pub bug: Option<InjectedBug>,
 }
 
-/// A mistake in the log store, for the tests to find.
+/// A mistake for the tests to find.
 #[derive(Clone, Copy, PartialEq)]
 pub enum InjectedBug {
     /// Entries and the commit index are written without an fsync.
     LogNotSynced,
     /// The vote is kept only in memory.
     VoteNotPersisted,
-    /// The commit index is kept only in memory, as with openraft's default `save_committed`.
-    CommitNotPersisted,
+    /// A node serves a read without confirming that it still leads.
+    ReadNotConfirmed,
 }
 
 /// Runs one node until its storage fails. Calls `on_leader` with each term in which it leads.
@@ -69,6 +69,8 @@ async fn run(config: Config, on_leader: impl Fn(u64)) -> Result<()> {
         snapshot_policy: SnapshotPolicy::Never,
         // Each retry to a node that is down encodes this many entries again.
         max_payload_entries: 16,
+        // A leader that campaigns as soon as it restarts would blur the study of election timeouts.
+        enable_leader_restore: Some(false),
         ..Default::default()
     };
     let settings = Arc::new(settings.validate()?);
@@ -81,7 +83,7 @@ async fn run(config: Config, on_leader: impl Fn(u64)) -> Result<()> {
         raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
     }
     let listener = TcpListener::bind(("0.0.0.0", config.port)).await?;
-    let routes = network::routes(raft.clone()).merge(api::routes(raft.clone(), state));
+    let routes = network::routes(raft.clone()).merge(api::routes(raft.clone(), state, config.bug));
     tokio::select! {
         result = axum::serve(listener, routes) => Ok(result?),
         error = watch_leadership(&raft, on_leader) => Err(error.into()),
@@ -89,11 +91,11 @@ async fn run(config: Config, on_leader: impl Fn(u64)) -> Result<()> {
 }
 
 /// Returns the error with which openraft has stopped.
-async fn watch_leadership(raft: &Raft, on_leader: impl Fn(u64)) -> Fatal<u64> {
+async fn watch_leadership(raft: &Raft, on_leader: impl Fn(u64)) -> Fatal<Types> {
     let mut changes = raft.metrics();
     let mut reported_term = None;
     while changes.changed().await.is_ok() {
-        let metrics = changes.borrow_and_update();
+        let metrics = changes.borrow_watched();
         if let Err(error) = &metrics.running_state {
             return error.clone();
         }

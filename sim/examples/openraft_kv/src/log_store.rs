@@ -5,16 +5,17 @@ use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, RaftLogReader, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::VoteOf;
+use openraft::{LogState, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use crate::wal::Wal;
-use crate::{Entry, InjectedBug, LogId, StorageResult, Types};
+use crate::{Entry, InjectedBug, LogId, Types};
 
 #[derive(Serialize, Deserialize)]
 enum Record {
-    Vote(Vote<u64>),
+    Vote(VoteOf<Types>),
     Committed(Option<LogId>),
     Append(Vec<Entry>),
     /// Removes the entries from this index on.
@@ -23,7 +24,7 @@ enum Record {
 
 #[derive(Default)]
 struct Contents {
-    vote: Option<Vote<u64>>,
+    vote: Option<VoteOf<Types>>,
     committed: Option<LogId>,
     entries: BTreeMap<u64, Entry>,
 }
@@ -55,8 +56,8 @@ impl LogStore {
         Ok(LogStore { contents: Arc::new(contents.into()), wal: Arc::new(wal.into()), bug })
     }
 
-    async fn store(&self, record: Record) -> StorageResult<()> {
-        self.persist(&record).await.map_err(|error| StorageIOError::write(&error))?;
+    async fn store(&self, record: Record) -> io::Result<()> {
+        self.persist(&record).await?;
         self.contents.lock().unwrap().apply(record);
         Ok(())
     }
@@ -65,7 +66,6 @@ impl LogStore {
         let mut wal = self.wal.lock().await;
         match (record, self.bug) {
             (Record::Vote(_), Some(InjectedBug::VoteNotPersisted)) => Ok(()),
-            (Record::Committed(_), Some(InjectedBug::CommitNotPersisted)) => Ok(()),
             (Record::Append(_) | Record::Committed(_), Some(InjectedBug::LogNotSynced)) => {
                 wal.append(record).await
             }
@@ -81,16 +81,20 @@ impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64>>(
         &mut self,
         range: R,
-    ) -> StorageResult<Vec<Entry>> {
+    ) -> io::Result<Vec<Entry>> {
         let contents = self.contents.lock().unwrap();
         Ok(contents.entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.contents.lock().unwrap().vote)
     }
 }
 
 impl RaftLogStorage<Types> for LogStore {
     type LogReader = LogStore;
 
-    async fn get_log_state(&mut self) -> StorageResult<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let contents = self.contents.lock().unwrap();
         let last_log_id = contents.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState { last_purged_log_id: None, last_log_id })
@@ -100,38 +104,34 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> StorageResult<()> {
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
         self.store(Record::Vote(*vote)).await
     }
 
-    async fn read_vote(&mut self) -> StorageResult<Option<Vote<u64>>> {
-        Ok(self.contents.lock().unwrap().vote)
-    }
-
-    /// A restarted leader resumes its term, and serves reads from what it knows to be committed.
-    async fn save_committed(&mut self, log_id: Option<LogId>) -> StorageResult<()> {
+    /// The state machine is in memory, and a restart rebuilds it up to this entry.
+    async fn save_committed(&mut self, log_id: Option<LogId>) -> io::Result<()> {
         self.store(Record::Committed(log_id)).await
     }
 
-    async fn read_committed(&mut self) -> StorageResult<Option<LogId>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.contents.lock().unwrap().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> StorageResult<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
     {
         let record = Record::Append(entries.into_iter().collect());
         self.store(record).await?;
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, first: LogId) -> StorageResult<()> {
-        self.store(Record::Truncate(first.index)).await
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.store(Record::Truncate(last.map_or(0, |last| last.index + 1))).await
     }
 
-    async fn purge(&mut self, _: LogId) -> StorageResult<()> {
+    async fn purge(&mut self, _: LogId) -> io::Result<()> {
         unreachable!("snapshots are disabled")
     }
 }

@@ -1,85 +1,108 @@
-//! Both ends of Raft's RPCs. openraft applies their timeouts.
+//! Both ends of Raft's RPCs.
 
 use std::io;
 use std::time::Duration;
 
 use axum::routing::post;
 use axum::{Json, Router, extract::State};
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, VoteRequest,
+    VoteResponse,
 };
-use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
+use openraft::type_config::alias::{SnapshotOf, VoteOf};
+use openraft::{BasicNode, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::timeout;
 
 use crate::http::HttpClient;
-use crate::{Raft, Types};
+use crate::{Raft, Reply, Types};
 
-/// With openraft's default of 500 ms, a restarted follower campaigns before the leader retries.
+/// With openraft's default, a restarted follower campaigns before the leader retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-type RpcResult<T, E = RaftError<u64>> = Result<T, RPCError<u64, BasicNode, E>>;
+type RpcResult<T> = Result<T, RPCError<Types>>;
 
 pub(crate) fn routes(raft: Raft) -> Router {
-    let append = |raft: State<Raft>, Json(rpc)| async move { Json(raft.append_entries(rpc).await) };
-    let vote = |raft: State<Raft>, Json(rpc)| async move { Json(raft.vote(rpc).await) };
     Router::new().route("/append", post(append)).route("/vote", post(vote)).with_state(raft)
 }
 
+async fn append(
+    State(raft): State<Raft>,
+    Json(request): Json<AppendEntriesRequest<Types>>,
+) -> Json<Reply<StreamAppendResult<Types>>> {
+    let response = raft.append_entries(request).await.map_err(|error| error.to_string());
+    Json(response.map(|result| result.map_err(Into::into)))
+}
+
+async fn vote(
+    State(raft): State<Raft>,
+    Json(request): Json<VoteRequest<Types>>,
+) -> Json<Reply<VoteResponse<Types>>> {
+    Json(raft.vote(request).await.map_err(|error| error.to_string()))
+}
+
 pub(crate) struct Peer {
-    id: u64,
     address: String,
     http: HttpClient,
 }
 
 impl Peer {
-    async fn call<T: DeserializeOwned>(&self, path: &str, request: impl Serialize) -> RpcResult<T> {
-        let reply: Result<T, RaftError<u64>> =
-            self.http
-                .post(&self.address, path, request)
-                .await
-                .map_err(|error| Unreachable::new(&io::Error::other(error)))?;
-        Ok(reply.map_err(|error| RemoteError::new(self.id, error))?)
+    async fn call<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: impl Serialize,
+        option: RPCOption,
+    ) -> RpcResult<T> {
+        let call = async {
+            let reply = self.http.post::<Reply<T>>(&self.address, path, request);
+            crate::Result::Ok(timeout(option.hard_ttl(), reply).await???)
+        };
+        Ok(call.await.map_err(|error| Unreachable::new(&io::Error::other(error)))?)
     }
 }
 
 impl RaftNetworkFactory<Types> for HttpClient {
     type Network = Peer;
 
-    async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        Peer { id, address: node.addr.clone(), http: self.clone() }
+    async fn new_client(&mut self, _: u64, node: &BasicNode) -> Peer {
+        Peer { address: node.addr.clone(), http: self.clone() }
     }
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = ();
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        _: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<u64>> {
-        self.call("/append", request).await
+        option: RPCOption,
+    ) -> RpcResult<AppendResult<Types>> {
+        let result: StreamAppendResult<Types> = self.call("/append", request, option).await?;
+        Ok(result.map_err(Into::into))
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<u64>,
-        _: RPCOption,
-    ) -> RpcResult<VoteResponse<u64>> {
-        self.call("/vote", request).await
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> RpcResult<VoteResponse<Types>> {
+        self.call("/vote", request, option).await
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        _: InstallSnapshotRequest<Types>,
+        _: VoteOf<Types>,
+        _: SnapshotOf<Types, ()>,
+        _: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> RpcResult<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         unreachable!("snapshots are disabled")
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY_PAUSE)))
     }
 }

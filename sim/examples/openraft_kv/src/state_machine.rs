@@ -1,23 +1,31 @@
 //! A map in memory. It has no snapshots, so openraft replays the whole log after a restart.
 
 use std::collections::BTreeMap;
-use std::io::Cursor;
 use std::sync::{Arc, Mutex};
+use std::{fmt, io};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{BasicNode, EntryPayload, RaftSnapshotBuilder, Snapshot, SnapshotMeta};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::{Entry, LogId, StorageResult, Types};
+use crate::{Entry, LogId, Types};
 
-type Membership = openraft::StoredMembership<u64, BasicNode>;
-type SnapshotData = Box<Cursor<Vec<u8>>>;
+type Membership = StoredMembershipOf<Types>;
+type Snapshot = SnapshotOf<Types, ()>;
 
 /// The request of a write, and its entry in the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Put {
     pub key: String,
     pub value: String,
+}
+
+impl fmt::Display for Put {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} = {}", self.key, self.value)
+    }
 }
 
 #[derive(Default)]
@@ -48,19 +56,28 @@ impl StateMachine {
 }
 
 impl RaftStateMachine<Types> for StateMachine {
+    type SnapshotData = ();
     type SnapshotBuilder = StateMachine;
 
-    async fn applied_state(&mut self) -> StorageResult<(Option<LogId>, Membership)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         let state = self.0.lock().unwrap();
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I: IntoIterator<Item = Entry>>(&mut self, entries: I) -> StorageResult<Vec<()>> {
-        let mut state = self.0.lock().unwrap();
-        Ok(entries.into_iter().map(|entry| state.apply(entry)).collect())
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
+    where
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
+    {
+        while let Some((entry, responder)) = entries.try_next().await? {
+            self.0.lock().unwrap().apply(entry);
+            if let Some(responder) = responder {
+                responder.send(());
+            }
+        }
+        Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<Types>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(None)
     }
 
@@ -68,21 +85,15 @@ impl RaftStateMachine<Types> for StateMachine {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> StorageResult<SnapshotData> {
-        unreachable!("snapshots are disabled")
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        _: &SnapshotMeta<u64, BasicNode>,
-        _: SnapshotData,
-    ) -> StorageResult<()> {
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, (): ()) -> io::Result<()> {
         unreachable!("snapshots are disabled")
     }
 }
 
 impl RaftSnapshotBuilder<Types> for StateMachine {
-    async fn build_snapshot(&mut self) -> StorageResult<Snapshot<Types>> {
+    type SnapshotData = ();
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         unreachable!("snapshots are disabled")
     }
 }

@@ -36,13 +36,16 @@ fn vote_that_is_not_persisted_is_found() {
     // leads to a second term, which all nodes forget in the final power loss.
     let crash = Fault::crash().on("leader").at(Duration::from_secs(1)).lasts(Duration::ZERO);
     let sim = sim(Some(InjectedBug::VoteNotPersisted)).without_default_faults().fault(crash);
-    assert_fails(sim.duration(Duration::from_secs(2)), &["committed must GE last_leader_log_id"]);
+    assert_fails(
+        sim.duration(Duration::from_secs(2)),
+        &["must be greater than the leader id of last_log_id"],
+    );
 }
 
 #[test]
-fn commit_index_that_is_not_persisted_is_found() {
+fn read_that_is_not_confirmed_is_found() {
     assert_fails(
-        sim(Some(InjectedBug::CommitNotPersisted)),
-        &["linearizable", "was acknowledged before"],
+        sim(Some(InjectedBug::ReadNotConfirmed)),
+        &["the register history is not linearizable"],
     );
 }
