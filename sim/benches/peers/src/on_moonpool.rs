@@ -149,8 +149,10 @@ pub fn run(job: Job, seed: u64) -> u64 {
         .set_iterations(1)
         .set_debug_seeds(vec![seed]);
     if job == Job::PrimaryBackup {
-        builder = builder.fault(PrimaryCrashInjector).chaos_duration(Duration::from_secs(1));
+        builder = builder
+            .fault_factory(|| Box::new(PrimaryCrashInjector))
+            .chaos_duration(Duration::from_secs(1));
     }
-    assert_eq!(builder.run().failed_runs, 0);
+    assert_eq!(builder.run().expect("the configuration is valid").failed_runs, 0);
     completed_ops.load(Relaxed)
 }
