@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use object::{Object, ObjectSection, ObjectSymbol, RelocationTarget, SymbolKind};
 use serde::Deserialize;
 
-use crate::symbols::{declared_name, is_in_module, path_of, paths_in};
+use crate::symbols::{declared_name, path_of};
 
 /// A larger static is excluded, because each turn of a host exchanges its bytes twice.
 const BYTES_MAX: u64 = 16 << 10;
@@ -20,19 +20,12 @@ const SIMULATOR: &str = "wavetank-tokio";
 pub struct LocalStatic {
     /// Its crate and the name that the source has.
     pub name: String,
-    /// The path of its symbol.
-    path: String,
+    /// The path of its definition.
+    pub path: String,
     /// Its address in this process.
     pub address: usize,
     /// Its bytes before `main`.
     pub initial: Vec<u8>,
-}
-
-impl LocalStatic {
-    /// Whether it belongs to `module`, which may be a whole crate.
-    pub fn is_in(&self, module: &str) -> bool {
-        is_in_module(module, &self.path)
-    }
 }
 
 #[derive(Default, Deserialize)]
@@ -108,10 +101,8 @@ pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<Loc
             _ => return None,
         };
         let path = path_of(symbol.name().ok()?);
-        let crate_name = paths_in(&path)
-            .filter_map(|it| Some(it.split_once("::")?.0))
-            .find(|name| crates.contains(*name))?;
-        let name = format!("{crate_name}::{}", declared_name(&path)?);
+        let crate_name = path.split("::").next().filter(|name| crates.contains(*name))?;
+        let name = format!("{crate_name}::{}", declared_name(symbol.name().ok()?)?);
         Some(LocalStatic { name, path, address: load_address + symbol.address() as usize, initial })
     };
     let symbols = file.symbols().filter(|it| it.kind() == SymbolKind::Data);

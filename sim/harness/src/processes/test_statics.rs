@@ -5,7 +5,7 @@ use std::ops::Range;
 use object::{Object, ObjectSection, ObjectSymbol, SectionKind, SymbolKind};
 use testkit::protocol::TestStatic;
 
-use crate::symbols::{declared_name, is_in_module, path_of};
+use crate::symbols::{declared_name, path_of};
 
 /// A larger static is watched only in its first bytes, because each poll compares them.
 const WATCHED_BYTES_MAX: u64 = 4_096;
@@ -28,26 +28,12 @@ pub(super) struct NamedStatic {
     pub has_several_users: bool,
 }
 
-/// The path of a symbol without its hash, if it is in `module`.
-fn path_in(module: &str, symbol: &str, kind: SymbolKind) -> Option<String> {
+/// The path of a symbol's definition, if it is in `module`.
+fn path_in(module: &str, symbol: &str) -> Option<String> {
     // Both schemes of mangling have the crate's name, and demangling is the slow part.
     let crate_name = module.split("::").next()?;
     let path = symbol.contains(crate_name).then(|| path_of(symbol))?;
-    // A library's generic function may name the test's types, but a library's static cannot.
-    let path = if kind == SymbolKind::Text { without_generics(&path) } else { path };
-    is_in_module(module, &path).then_some(path)
-}
-
-/// `path` without generic arguments, so that the instances of a generic function are equal.
-fn without_generics(path: &str) -> String {
-    let mut depth = 0_usize;
-    let is_outside = |c: &char| {
-        depth += usize::from(*c == '<');
-        let is_outside = depth == 0;
-        depth = depth.saturating_sub(usize::from(*c == '>'));
-        is_outside
-    };
-    path.replace("->", "").chars().filter(is_outside).collect()
+    path.strip_prefix(module)?.starts_with("::").then_some(path)
 }
 
 /// Whether x86-64 `code` at `address` may have a RIP-relative operand in `target`. Any four bytes
@@ -79,7 +65,7 @@ impl TestStatics {
             .symbols()
             .filter(|symbol| symbol.size() > 0)
             .filter_map(|symbol| {
-                let path = path_in(module, symbol.name().ok()?, symbol.kind())?;
+                let path = path_in(module, symbol.name().ok()?)?;
                 Some((file.section_by_index(symbol.section_index()?).ok()?, symbol, path))
             })
             .collect();
@@ -95,7 +81,8 @@ impl TestStatics {
             let is_thread_local = symbol.kind() == SymbolKind::Tls;
             let is_writable =
                 matches!(section.kind(), SectionKind::Data | SectionKind::UninitializedData);
-            let name = declared_name(path).filter(|_| is_thread_local || is_writable)?;
+            let name =
+                declared_name(symbol.name().ok()?).filter(|_| is_thread_local || is_writable)?;
             let range = symbol.address()..symbol.address() + symbol.size();
             let users =
                 functions.iter().filter(|(code, address, _)| refers_to(code, *address, &range));
@@ -108,7 +95,7 @@ impl TestStatics {
                     len: symbol.size().min(WATCHED_BYTES_MAX) as usize,
                     is_thread_local,
                 },
-                name: name.to_string(),
+                name,
                 is_in_closure: path.contains("{closure"),
                 has_several_users: !is_thread_local && users.any(|user| Some(user) != first_user),
             })
@@ -125,14 +112,6 @@ impl TestStatics {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn instances_of_a_generic_function_are_equal() {
-        let plain = without_generics("sim::next::<u8>::{closure#0}");
-        assert_eq!(plain, without_generics("sim::next::<fn() -> Vec<u8>>::{closure#0}"));
-        assert_ne!(plain, without_generics("sim::next::<u8>::{closure#1}"));
-        assert_ne!(without_generics("sim::Log<u8>>::get"), without_generics("sim::Log<u8>>::put"));
-    }
 
     #[test]
     fn operands_are_found_with_and_without_an_immediate() {

@@ -151,7 +151,7 @@ impl Mode for OneProcess {
     }
 
     fn is_of_test(&self, found: &LocalStatic) -> bool {
-        found.is_in(&self.test_module)
+        found.path.strip_prefix(&self.test_module).is_some_and(|rest| rest.starts_with("::"))
     }
 
     fn separate_statics(&self, statics: &[&'static LocalStatic], scope: StaticScope) {

@@ -126,10 +126,42 @@ fn counter_of_a_generic_function_is_private() {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         NEXT_ID.fetch_add(size_of::<T>() as u64, Relaxed)
     }
+    trait Numbered: Sized {
+        fn next() -> u64 {
+            static NEXT: AtomicU64 = AtomicU64::new(0);
+            NEXT.fetch_add(size_of::<Self>() as u64, Relaxed)
+        }
+    }
+    impl Numbered for u8 {}
+    impl Numbered for u16 {}
     let main = |host: Host| async move {
         if host.id == 1 {
             assert_eq!((next_id::<u8>(), next_id::<u16>()), (0, 1));
+            assert_eq!((u8::next(), u16::next()), (0, 1));
         }
     };
     on_two_hosts(main).run();
+}
+
+#[test]
+fn static_that_two_impls_of_a_trait_use_is_shared() {
+    static GRANTS: AtomicU64 = AtomicU64::new(0);
+    trait Handle<M> {
+        fn handle(self, message: M) -> u64;
+    }
+    impl Handle<u8> for Host {
+        fn handle(self, count: u8) -> u64 {
+            GRANTS.fetch_add(count.into(), Relaxed)
+        }
+    }
+    impl Handle<()> for Host {
+        fn handle(self, (): ()) -> u64 {
+            GRANTS.load(Relaxed)
+        }
+    }
+    let main = |host: Host| async move {
+        let grants = if host.id == 1 { host.handle(1_u8) } else { host.handle(()) };
+        assert_eq!(grants, 0);
+    };
+    assert_fails(on_two_hosts(main), &["changed its `static` GRANTS"]);
 }
