@@ -90,12 +90,26 @@ enum FrameOwner {
     Runtime,
 }
 
+/// Whether the frame is like `<[u8]>::fill` or `<u8 as core::fmt::Display>::fmt`. Rust names a method
+/// after its type, and the methods of a type without a path are almost all in the standard library.
+fn is_method_of_builtin_type(frame: &str) -> bool {
+    let Some(rest) = frame.strip_prefix('<') else { return false };
+    let rest = rest.trim_start_matches(['<', '&']);
+    let self_type = rest.trim_start_matches("mut ").trim_start_matches("dyn ");
+    let has_path =
+        self_type.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_').starts_with("::");
+    let is_of_runtime =
+        |name: &str| RUNTIME_FUNCTIONS.iter().any(|prefix| name.starts_with(prefix));
+    !has_path && rest.split_once(" as ").is_none_or(|(_, name)| is_of_runtime(name))
+}
+
 fn owner_of(frame: &str) -> FrameOwner {
     let function = frame.trim_start_matches(['<', '&']);
     let is_named = frame.contains(" in ") || frame.contains(" at ");
     if !is_named
         || RUNTIME_PATHS.iter().any(|part| frame.contains(part))
         || RUNTIME_FUNCTIONS.iter().any(|prefix| function.starts_with(prefix))
+        || !frame.contains(" at ") && is_method_of_builtin_type(frame)
     {
         FrameOwner::Runtime
     } else if DEPENDENCY_PATHS.iter().any(|part| frame.contains(part)) {
@@ -128,5 +142,19 @@ mod tests {
         ];
         let chosen = |count: usize| innermost_own_frame(&frames[..count]).copied();
         assert_eq!([chosen(6), chosen(4), chosen(3)], [Some(frames[4]), Some(frames[3]), None]);
+    }
+
+    #[test]
+    fn methods_of_builtin_types_belong_to_their_traits() {
+        for (frame, owner) in [
+            ("<[u8]>::copy_from_slice in kv", FrameOwner::Runtime),
+            ("<fn() as core::ops::function::FnOnce<()>>::call_once in kv", FrameOwner::Runtime),
+            ("<u64 as kv::Encode>::encode in kv", FrameOwner::Program),
+            ("<&mut kv::Log as std::io::Write>::write in kv", FrameOwner::Program),
+            ("<dyn kv::Table>::get in kv", FrameOwner::Program),
+            ("<u64 as core::convert::From<kv::Id>>::from at ./src/id.rs:3", FrameOwner::Program),
+        ] {
+            assert_eq!(owner_of(frame), owner, "{frame}");
+        }
     }
 }
