@@ -290,9 +290,9 @@ schemas! {
         }
         => { I32, I16, I64 }
 
-    // The tagged field belongs to a version that is not served.
+    // The tagged fields belong to versions that are not served.
     BROKER_HEARTBEAT_SCHEMA flexible since 0
-        { I32, I64, I64, I8, I8; 0 BLOB since 1 }
+        { I32, I64, I64, I8, I8; 0 BLOB since 1, 1 BLOB since 2 }
         => { I32, I16, I8, I8, I8 }
 
     ALLOCATE_PRODUCER_IDS_SCHEMA flexible since 0

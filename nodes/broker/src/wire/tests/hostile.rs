@@ -156,6 +156,15 @@ fn elements_are_counted_over_all_lists_of_a_message() {
 }
 
 #[test]
+fn heartbeat_with_the_tag_of_a_later_version_fails_validation() {
+    for tag in [0, 1] {
+        let frame = raw_request_frame(63, 0, &[&[0; 23][..], &[1, tag, 1, 1]].concat());
+        let why = parse_like_broker(frame, &TEST_SIZE_LIMITS).unwrap_err();
+        assert!(why.contains("tagged field"), "{why}");
+    }
+}
+
+#[test]
 fn tagged_fields_must_ascend_and_match_their_length() {
     let head = |tags: &[u8]| raw_request_frame(3, 9, &[&[0, 0, 1, 0, 0][..], tags].concat());
     assert_eq!(parse_like_broker(head(&[0]), &TEST_SIZE_LIMITS), Ok("a request"));
