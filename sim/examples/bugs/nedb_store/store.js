@@ -2,6 +2,12 @@
 // file without fsync, so a power loss could lose all data. Since 1.5.0 it fsyncs the file and its directory.
 
 const http = require("http");
+const util = require("util");
+
+// NeDB calls these, which Node.js has since removed.
+util.isDate = util.types.isDate;
+util.isRegExp = util.types.isRegExp;
+
 const Datastore = require("nedb");
 
 const store = new Datastore({ filename: "/data/store.db", autoload: true });
