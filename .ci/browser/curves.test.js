@@ -90,7 +90,7 @@ looks(report("redis", 0, "run", redis), async (page) => {
 });
 
 const etcd = scratch("etcd.toml");
-fs.writeFileSync(etcd, `title = "The leader is paused"\nlike = "etcd"\nduration = "5s"\n`
+fs.writeFileSync(etcd, `title = "The leader is paused"\nlike = "etcd"\nwithout = ["fault"]\nduration = "5s"\n`
   + `[[fault]]\nkind = "pause"\non = "leader"\nwhen = "500ms"\nlasts = "3s"\n`);
 
 looks(report("etcd", 0, "run", etcd, "--set", `path=${process.env.ETCD_DIRECTORY}`), async (page) => {
