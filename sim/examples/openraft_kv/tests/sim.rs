@@ -44,6 +44,8 @@ fn vote_that_is_not_persisted_is_found() {
 
 #[test]
 fn read_that_is_not_confirmed_is_found() {
-    // The check is the same in every seed, but its description of the stale read is not.
-    assert_fails(sim(Some(InjectedBug::ReadNotConfirmed)), &["linearizable: for each key"]);
+    assert_fails(
+        sim(Some(InjectedBug::ReadNotConfirmed)),
+        &["linearizable", "was acknowledged before"],
+    );
 }
