@@ -23,7 +23,7 @@ use crate::limits::UNPACKED_BYTES;
 use crate::stream::tar_error;
 
 /// Starts every index. Increment it when a stored type or the merging of layers changes.
-const FORMAT: &[u8] = b"wavetank image index 1\n";
+const FORMAT: &[u8] = b"wavetank image index 2\n";
 
 /// The name of the index in the directory of a layer.
 pub(crate) const LAYER_INDEX: &str = "index";

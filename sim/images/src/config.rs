@@ -4,6 +4,7 @@
 //! an empty list as `null`, so every field is an `Option`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 
@@ -30,6 +31,19 @@ pub struct ImageConfig {
     pub stop_signal: Option<String>,
     /// The argv of the health check, with `CMD-SHELL` expanded.
     pub healthcheck: Option<Vec<String>>,
+    /// When that check runs.
+    pub health_timing: HealthTiming,
+}
+
+/// The options of `HEALTHCHECK`. A zero stands for Docker's default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct HealthTiming {
+    pub interval: Duration,
+    pub timeout: Duration,
+    pub start_period: Duration,
+    pub start_interval: Duration,
+    pub retries: u32,
 }
 
 #[derive(Deserialize)]
@@ -61,17 +75,38 @@ pub(crate) struct RunSettings {
     shell: Option<Vec<String>>,
 }
 
-#[derive(Deserialize)]
+/// The times are in nanoseconds.
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HealthcheckSettings {
     test: Option<Vec<String>>,
+    interval: Option<i64>,
+    timeout: Option<i64>,
+    start_period: Option<i64>,
+    start_interval: Option<i64>,
+    retries: Option<i64>,
+}
+
+impl HealthcheckSettings {
+    fn timing(&self) -> HealthTiming {
+        let time = |ns: Option<i64>| Duration::from_nanos(ns.unwrap_or(0).max(0) as u64);
+        HealthTiming {
+            interval: time(self.interval),
+            timeout: time(self.timeout),
+            start_period: time(self.start_period),
+            start_interval: time(self.start_interval),
+            retries: self.retries.and_then(|it| it.try_into().ok()).unwrap_or(0),
+        }
+    }
 }
 
 impl From<RunSettings> for ImageConfig {
     fn from(settings: RunSettings) -> Self {
         let shell = settings.shell.filter(|shell| !shell.is_empty());
         let shell = shell.unwrap_or_else(|| vec!["/bin/sh".into(), "-c".into()]);
-        let test = settings.healthcheck.and_then(|check| check.test).unwrap_or_default();
+        let check = settings.healthcheck.unwrap_or_default();
+        let health_timing = check.timing();
+        let test = check.test.unwrap_or_default();
         let healthcheck = match test.split_first() {
             Some((_, [])) => None,
             Some((form, argv)) if form == "CMD" => Some(argv.to_vec()),
@@ -91,6 +126,7 @@ impl From<RunSettings> for ImageConfig {
             exposed_tcp_ports: ports.into_iter().collect(),
             stop_signal: settings.stop_signal.filter(|signal| !signal.is_empty()),
             healthcheck,
+            health_timing,
         }
     }
 }

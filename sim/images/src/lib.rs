@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub use config::ImageConfig;
+pub use config::{HealthTiming, ImageConfig};
 pub use error::Error;
 pub use image::{Image, Node, NodeId, NodeKind, ROOT};
 
