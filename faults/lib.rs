@@ -100,6 +100,7 @@ cfg_if! {
         mod reader_slow;
         mod requests_late;
         mod retry_storm;
+        mod rollout;
         mod sector_error;
         mod segments_split;
         mod stop;

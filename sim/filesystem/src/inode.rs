@@ -1,8 +1,10 @@
 //! Inodes, and the directory entries that name them.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -94,8 +96,9 @@ pub(crate) struct Directory {
 /// A read-only directory whose entries show through a directory of the disk, as in overlayfs.
 #[derive(Clone, Debug)]
 pub enum LowerDirectory {
-    /// A node of the host's image.
-    Image(u32),
+    /// An image and a node of it. A volume outlives its container, and another may mount it, so
+    /// the image need not be the host's.
+    Image(Arc<dyn Any + Send + Sync>, u32),
     /// A directory of the real machine.
     Real(PathBuf),
 }
@@ -164,6 +167,18 @@ impl Inode {
         let mut contents = Contents::default();
         contents.write(0, data.into());
         Inode { body: Body::Regular(contents), ..Inode::new(FileType::Regular, permissions, now) }
+    }
+
+    /// A copy that has no name and, if it is a directory, no entries but the lower ones.
+    pub(crate) fn without_names(&self) -> Inode {
+        let body = match &self.body {
+            Body::Directory(directory) => Body::Directory(Directory {
+                lower: directory.lower.clone(),
+                ..Directory::default()
+            }),
+            other => other.clone(),
+        };
+        Inode { links: BTreeSet::new(), body, stamped_by: 0, ..*self }
     }
 
     /// The inode's type.

@@ -60,8 +60,42 @@ impl Tree {
 
     /// Looks up a path from the root. It must not contain symbolic links, `.` or `..`.
     pub fn find(&self, path: &Path) -> Option<InodeNumber> {
+        self.find_below(ROOT, path)
+    }
+
+    /// Like [`Tree::find`], with `top` as the root.
+    pub fn find_below(&self, top: InodeNumber, path: &Path) -> Option<InodeNumber> {
         let mut names = path.iter().filter(|name| *name != "/");
-        names.try_fold(ROOT, |directory, name| self.child(directory, name))
+        names.try_fold(top, |directory, name| self.child(directory, name))
+    }
+
+    /// The path that leads from the directory `top` to the inode, if there is one.
+    pub fn path_below(&self, top: InodeNumber, number: InodeNumber) -> Option<PathBuf> {
+        let mut names = Vec::new();
+        let mut ancestry = self.ancestry(number);
+        let mut current = number;
+        while current != top {
+            let dentry = ancestry.next()?;
+            names.push(dentry.name.as_os_str());
+            current = dentry.directory;
+        }
+        Some(names.into_iter().rev().collect())
+    }
+
+    /// A copy of the directory `top` with all below it. Hard links become copies.
+    pub fn subtree(&self, top: InodeNumber) -> Tree {
+        let mut tree = Tree::new(self[top].born);
+        tree.modify(ROOT, |root| *root = self[top].without_names());
+        let mut directories = vec![(top, ROOT)];
+        while let Some((source, target)) = directories.pop() {
+            for (name, child) in self[source].entries() {
+                let dentry = Dentry::new(target, name);
+                let number = tree.number_to_install(&dentry);
+                tree.install_entry(&dentry, number, self[child].without_names());
+                directories.extend(self[child].is_directory().then_some((child, number)));
+            }
+        }
+        tree
     }
 
     /// The inode's first entry, the entry of that directory, and so on up to the root.
@@ -237,6 +271,11 @@ impl Tree {
 
     pub(crate) fn install_entry(&mut self, dentry: &Dentry, number: InodeNumber, inode: Inode) {
         self.insert(number, inode);
+        self.link_installed(dentry, number);
+    }
+
+    /// Sets an entry, and hides the lower entry of that name for good.
+    pub(crate) fn link_installed(&mut self, dentry: &Dentry, number: InodeNumber) {
         self.set_entry(dentry, Some(number));
         self.modify(dentry.directory, |inode| {
             if let Body::Directory(directory) = &mut inode.body
@@ -252,6 +291,10 @@ impl Tree {
         self.allocated_bytes += inode.allocated_bytes();
         self.stored_bytes += inode.stored_bytes();
         self.inodes.insert(number, Arc::new(inode));
+    }
+
+    pub(crate) fn remove_entry(&mut self, dentry: &Dentry) {
+        self.set_entry(dentry, None);
     }
 
     pub(crate) fn remove_names(&mut self, number: InodeNumber) {

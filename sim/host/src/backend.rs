@@ -417,7 +417,12 @@ pub trait Backend: Send + Sync + 'static {
     }
     /// `None` on a real machine.
     #[doc(hidden)]
-    fn name_service(&self) -> Option<&dyn crate::internal::services::NameService> {
+    fn name_service(&self) -> Option<&dyn crate::internal::addresses::NameService> {
+        None
+    }
+    /// `None` on a real machine.
+    #[doc(hidden)]
+    fn supervision(&self) -> Option<&dyn crate::internal::services::Supervision> {
         None
     }
     /// `None` on a real machine, and on the host of a client, whose computation is not under test.

@@ -1,6 +1,7 @@
 //! What Wavetank's own crates need from each other. It is not part of the supported API, and may
 //! change in any version.
 
+pub mod addresses;
 pub mod causes;
 pub mod certificates;
 pub mod computation;

@@ -45,5 +45,10 @@ crate::events! {
             /// What happened on the host, as the rest of a sentence that starts with its name.
             why: String,
         } => Story, "{why}";
+        /// The host's health check has failed more often than it may.
+        Unhealthy = "unhealthy" {
+            /// How it failed last.
+            why: String,
+        } => Story, "is unhealthy: its check {why}";
     }
 }

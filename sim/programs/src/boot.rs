@@ -36,6 +36,10 @@ pub const CRASH_TO_EXIT_MAX: Duration = Duration::from_secs(1);
 /// The time between SIGTERM and SIGKILL. Source: docs.docker.com, `docker container stop`.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
+const STOP_CONDITION_INTERVAL: Duration = Duration::from_millis(50);
+
+pub type StopCondition = Arc<dyn Fn(&Machine) -> bool + Send + Sync>;
+
 /// How a host's processes are asked to stop.
 #[derive(Clone, Copy)]
 pub struct Shutdown {
@@ -119,6 +123,7 @@ struct Boot {
     machine: Rc<Machine>,
     tmpfs: TmpfsContents,
     shutdown: Shutdown,
+    stop_condition: Option<StopCondition>,
 }
 
 impl Drop for Boot {
@@ -155,9 +160,7 @@ impl Boot {
             }
         };
         let KernelMemory { boot_time, power_cycle, tmpfs, mut ports } = memory;
-        // A container gets new mounts at each start.
-        let has_new_mounts = launch.container.is_some() || launch.has_fresh_files;
-        let tmpfs = if has_new_mounts { TmpfsContents::new(&host, launch)? } else { tmpfs };
+        let tmpfs = if launch.has_fresh_files { TmpfsContents::new(&host, launch)? } else { tmpfs };
         if launch.has_fresh_files {
             // A port in TIME_WAIT keeps a program from starting just as a stale lock file does.
             ports.end_time_wait();
@@ -166,21 +169,33 @@ impl Boot {
         let tasks = Rc::<Tasks>::default();
         let clocks = Clocks::new(&host, tasks.clone(), boot_time, installation.tick);
         let vfs = Vfs::mount(&host, launch, &tmpfs, &installation)?;
-        let network = Network::new(host.clone(), tasks.clone(), ports, launch);
+        let socket_files = vfs.kernel.socket_files.clone();
+        let network = Network::new(host.clone(), tasks.clone(), ports, socket_files, launch);
         let machine =
             Rc::new(Machine::new(host, launch, clocks, tasks, vfs, network, power_cycle)?);
         real_limits::prepare_simulator()
             .iter()
             .for_each(|name| machine.quota.note_real_limit(name));
+        machine.vfs.kernel.add_machine(&machine);
         test_commands::on_boot(&machine);
         machine.host.set_thread_inspector(blocked::inspector(&machine));
-        Ok(Boot { machine, tmpfs, shutdown: launch.shutdown })
+        Ok(Boot {
+            machine,
+            tmpfs,
+            shutdown: launch.shutdown,
+            stop_condition: launch.stop_condition.clone(),
+        })
     }
 
     async fn run(&self, first: &Rc<Process>, sidecars: &[Rc<Process>]) -> io::Result<Exit> {
         let machine = &self.machine;
 
-        let shutdown = shut_down_on_request(machine.clone(), first.clone(), self.shutdown);
+        let shutdown = shut_down_on_request(
+            machine.clone(),
+            first.clone(),
+            self.shutdown,
+            self.stop_condition.clone(),
+        );
         let _shutdown = machine.tasks.spawn(shutdown);
         let mut charged_turns = 0;
         loop {
@@ -293,9 +308,21 @@ impl Boot {
 
 /// Stops the processes as a container runtime does: SIGTERM for the first, then for those that
 /// outlive it, and SIGKILL for all after the grace period.
-async fn shut_down_on_request(machine: Rc<Machine>, first: Rc<Process>, shutdown: Shutdown) {
-    machine.host.stopping().await;
+async fn shut_down_on_request(
+    machine: Rc<Machine>,
+    first: Rc<Process>,
+    shutdown: Shutdown,
+    condition: Option<StopCondition>,
+) {
     let clock = machine.host.clock();
+    match condition {
+        Some(holds) => {
+            while !holds(&machine) {
+                clock.sleep(STOP_CONDITION_INTERVAL).await;
+            }
+        }
+        None => machine.host.stopping().await,
+    }
     let deadline = clock.now() + shutdown.grace;
     let send = |process: &Rc<Process>, signal: Signal| {
         signal::send_to_process(&machine, process, SigInfo::from_process(signal, libc::SI_USER, 0));

@@ -12,6 +12,7 @@ use crate::Program;
 use crate::abi::{Signal, WaitStatus};
 use crate::fd::{Listener, OutputLine};
 use crate::machine::Machine;
+use crate::node::HealthSettings;
 use crate::process::{Process, exit, spawn};
 
 const PORT_PROBE_INTERVAL: Duration = Duration::from_millis(5);
@@ -39,6 +40,7 @@ pub struct CommandProbe {
     /// The least time until its first run.
     pub delay: Duration,
     pub timeout: Duration,
+    pub timing: HealthSettings,
 }
 
 /// The programs have the paths that they see.
@@ -73,8 +75,12 @@ async fn report_when_ready(machine: Rc<Machine>, probe: Probe) {
             machine.host.emit(ReadinessEvent::Ready);
         }
         Probe::Command(probe) => {
-            clock.sleep(probe.delay.max(COMMAND_PROBE_INTERVAL)).await;
-            probe.report_success(&machine).await;
+            if probe.timing.has_interval() {
+                probe.report_health(&machine).await;
+            } else {
+                clock.sleep(probe.delay.max(COMMAND_PROBE_INTERVAL)).await;
+                probe.report_success(&machine).await;
+            }
             while machine.vfs.container.is_some() {
                 clock.sleep(RECHECK_POLL_INTERVAL).await;
                 if machine.host.raw_backend().is_readiness_awaited() {
@@ -85,17 +91,38 @@ async fn report_when_ready(machine: Rc<Machine>, probe: Probe) {
     }
 }
 
+fn note_failure(machine: &Machine, why: &str) {
+    let text = format!("the health check of {} {why}", machine.host.name());
+    machine.host.note(host::NoteKind::Hint, &text);
+}
+
 impl CommandProbe {
+    /// Probes as Docker does after a start, until the first success. Later probes would cost a process
+    /// each, and Docker does not act on their results.
+    async fn report_health(&self, machine: &Rc<Machine>) {
+        let host = &machine.host;
+        let started_at = host.now();
+        let mut failure_count = 0;
+        loop {
+            host.clock().sleep(self.timing.pause_at(host.now().since(started_at))).await;
+            let counts = host.now().since(started_at) >= self.timing.ready_start_period;
+            let Err(why) = self.run(machine).await else { return host.emit(ReadinessEvent::Ready) };
+            failure_count += u64::from(counts);
+            if counts && failure_count == self.timing.ready_retries {
+                note_failure(machine, &why);
+                host.emit(ReadinessEvent::Unhealthy { why });
+            }
+        }
+    }
+
+    /// Probes often, until the first success.
     async fn report_success(&self, machine: &Rc<Machine>) {
         let mut pause = COMMAND_PROBE_INTERVAL;
         let mut failure_count = 0;
         while let Err(why) = self.run(machine).await {
             failure_count += 1;
             if failure_count == QUICK_PROBES_MAX {
-                machine.host.note(
-                    host::NoteKind::Hint,
-                    &format!("the health check of {} {why}", machine.host.name()),
-                );
+                note_failure(machine, &why);
             } else if failure_count > QUICK_PROBES_MAX && machine.vfs.container.is_some() {
                 pause = (pause * 2).min(COMMAND_PROBE_INTERVAL_MAX);
             }

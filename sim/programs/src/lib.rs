@@ -10,7 +10,7 @@
 //! | `boot`, `companions`, `machine` | run one boot of a host with its sidecars, and hold the simulated kernel's state |
 //! | `controller` | connects a program to the test harness that has started it |
 //! | `variation` | samples what differs between real hosts |
-//! | `assertions`, `test_commands` | read the output of the Antithesis SDKs, and run the commands of test templates |
+//! | `assertions`, `test_commands`, `stop_faults` | read the output of the Antithesis SDKs, run the commands of test templates, and let them stop the faults |
 //! | `tracer` | controls the real processes |
 //! | `quota` | limits their memory, number and output |
 //! | `sched` | chooses the next thread; wait queues, futexes, clocks and timers |
@@ -74,6 +74,7 @@ mod node;
 mod process;
 mod quota;
 mod sched;
+mod stop_faults;
 mod syscall;
 mod test_commands;
 mod tracer;
@@ -105,11 +106,12 @@ pub use syscall::table::markdown as syscall_table;
 #[doc(hidden)]
 pub mod internal {
     pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
+    pub use images::{Image, ImageConfig};
 
     pub use crate::controller::Controller;
     pub use crate::files_read::{FileAccess, file_accesses_after};
     pub use crate::launch::search_path::find_user_command;
-    pub use crate::launch::{ClientSettings, ImageSettings, is_omitted};
+    pub use crate::launch::{ClientSettings, ImageSettings, escape_option, is_omitted};
     pub use crate::net::contacts::{ServerContacts, ServerWait};
     pub use crate::node::node_with_controller;
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};

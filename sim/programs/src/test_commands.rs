@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use filesystem::Tree;
+use filesystem::{InodeNumber, Tree};
 use host::Mutex;
 
 use crate::abi::{Pid, Signal, WaitStatus};
@@ -42,12 +42,12 @@ fn machine_of(host: &str) -> Option<Rc<Machine>> {
     MACHINES.with_borrow(|all| all.get(host)?.upgrade())
 }
 
-pub(crate) fn find(container: &Container, disk: &Tree) -> Vec<PathBuf> {
+pub(crate) fn find(container: &Container, disk: &Tree, root: InodeNumber) -> Vec<PathBuf> {
     let list = |directory: PathBuf| {
         let is_helper = |path: &PathBuf| {
             path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"helper_"))
         };
-        image_root::list(container, disk, &directory)
+        image_root::list(container, disk, root, &directory)
             .into_iter()
             .filter(move |path| !is_helper(path))
     };
@@ -57,8 +57,9 @@ pub(crate) fn find(container: &Container, disk: &Tree) -> Vec<PathBuf> {
 /// The files in the templates of `host`, apart from helpers. Empty unless it is running an image.
 pub fn template_files(host: &str) -> Vec<PathBuf> {
     let Some(machine) = machine_of(host) else { return Vec::new() };
+    let root = machine.vfs.disk.root().number;
     let files = machine.vfs.disk.files();
-    machine.vfs.container.iter().flat_map(|container| find(container, files.tree())).collect()
+    machine.vfs.container.iter().flat_map(|container| find(container, files.tree(), root)).collect()
 }
 
 /// How a command ended.

@@ -103,7 +103,8 @@ pub(crate) fn aimable_entries(
         (Selector::There, Timing::At(_)) => false,
         (Selector::There, Timing::Triggered { source, on: None, .. }) if host_count > 1 => {
             // Perhaps only one service or one role can produce the trigger.
-            let may_select = has_groups || matches!(source, TriggerSource::Printed(_));
+            let may_select = has_groups
+                || matches!(source, TriggerSource::Printed(_) | TriggerSource::Request(_));
             !may_select || enabled().any(|it| it.kind == entry.kind && it.on == Selector::One)
         }
         _ => true,
@@ -113,7 +114,7 @@ pub(crate) fn aimable_entries(
 
 fn is_enabled(entry: &FaultEntry) -> bool {
     let has_no_share = entry.params.get("share").is_some_and(|it| parse_ratio(it) == Ok(Ratio(0)));
-    entry.chance.0 > 0 && entry.times.1 > 0 && !has_no_share
+    entry.chance.0 > 0 && entry.times.1 > 0 && !has_no_share && entry.is_ordinary()
 }
 
 /// The host of the visit if the entry may target any host, and otherwise the entry's own target.
@@ -175,7 +176,11 @@ impl AimedFault {
         DrawnFault {
             kind: self.kind.clone(),
             params,
-            on: aimed_target(entry),
+            on: if entry.alternative_targets.is_empty() {
+                aimed_target(entry)
+            } else {
+                entry.sample_target(rng)
+            },
             timing: Timing::Triggered { source, on: None, nth: self.nth, after },
             lasts,
             origin,

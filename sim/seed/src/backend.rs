@@ -5,6 +5,7 @@
 mod computation;
 mod linux_device;
 mod name_service;
+mod supervision;
 
 use std::any::Any;
 use std::io;
@@ -449,7 +450,11 @@ impl Backend for SimBackend {
         })?
     }
 
-    fn name_service(&self) -> Option<&dyn host::internal::services::NameService> {
+    fn name_service(&self) -> Option<&dyn host::internal::addresses::NameService> {
+        Some(self)
+    }
+
+    fn supervision(&self) -> Option<&dyn host::internal::services::Supervision> {
         Some(self)
     }
 

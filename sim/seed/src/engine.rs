@@ -7,12 +7,16 @@
 //! properties must hold within `settle`. If one does not, the verdict names what is missing and on
 //! which hosts. `service` adds the phases in which new clients must be served.
 
+mod arming;
+mod boot;
 mod clients;
 mod cut_off;
 mod faults;
+mod load_extension;
 mod long_load;
 mod phases;
 pub(crate) mod placement;
+mod recovery;
 mod service;
 mod stall;
 mod supervision;
@@ -41,7 +45,7 @@ use crate::model::files::SurvivorsByHost;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, ServiceTimes, Violation};
 use crate::panics::catch_node_panic;
-use crate::plan::{DrawnFault, FiredFault, SkippedOps, Timing};
+use crate::plan::{DrawnFault, FaultScope, FiredFault, SkippedOps, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
@@ -49,6 +53,7 @@ use crate::task::spawn_task;
 use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, GuessEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
 use clients::RunningClients;
+use load_extension::LoadExtension;
 use long_load::LoadLimit;
 use placement::{NodeMapping, Placement};
 use stall::SuspectedDeadlock;
@@ -89,6 +94,22 @@ impl FaultPlanEntry {
         }
     }
 
+    /// The index of its entry in the scenario, and its number among that entry's faults.
+    pub fn origin(&self) -> (u64, u64) {
+        match self {
+            FaultPlanEntry::Sampled(fault) => fault.origin,
+            FaultPlanEntry::Replayed(fault, _) => fault.origin,
+        }
+    }
+
+    /// Zero means until the heal.
+    pub fn lasts(&self) -> Time {
+        match self {
+            FaultPlanEntry::Sampled(fault) => fault.lasts,
+            FaultPlanEntry::Replayed(fault, _) => fault.lasts,
+        }
+    }
+
     pub fn as_sampled(&self) -> Option<&DrawnFault> {
         if let FaultPlanEntry::Sampled(fault) = self { Some(fault) } else { None }
     }
@@ -108,6 +129,8 @@ pub(crate) struct EngineConfig {
     /// The numbers of the clients that run in the load phase.
     pub load_clients: Vec<usize>,
     pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
+    /// One for each entry of `fault_plan`.
+    pub fault_scopes: Vec<FaultScope>,
     /// Empty, or one for each entry of `fault_plan`, whose own times then do not count.
     pub placements: Vec<Placement>,
     pub boot_phase_ns: Time,
@@ -245,7 +268,7 @@ enum RunPhase {
         deadline: Time,
     },
     Reboot {
-        deadline: Time,
+        started_at: Time,
     },
     ReadBack {
         deadline: Time,
@@ -272,6 +295,11 @@ pub(crate) struct Engine {
     original_plan_len: usize,
     armed_plan_entries: std::ops::Range<usize>,
     active_faults: Vec<(usize, Vec<usize>)>,
+    load_extension: LoadExtension,
+    /// No fault begins before this time, at a program's request.
+    faults_paused_until: Time,
+    /// When [`Engine::poll_again_after`] has scheduled the next look at the phase.
+    next_poll_at: Time,
     node_mapping: NodeMapping,
     clients: RunningClients,
     startup: Startup,
@@ -312,7 +340,7 @@ impl Engine {
             }
         }
         let node_count = run_handle.world().env.hosts.node_indices().len();
-        Engine {
+        let engine = Engine {
             run_handle,
             node_mapping: NodeMapping::identity(node_count),
             phase: RunPhase::Boot,
@@ -322,6 +350,9 @@ impl Engine {
             armed_plan_entries: 0..config.first_branch_entry,
             config,
             active_faults: Vec::new(),
+            load_extension: LoadExtension::default(),
+            faults_paused_until: 0,
+            next_poll_at: 0,
             clients: RunningClients::default(),
             startup: Startup::default(),
             report: EngineReport::default(),
@@ -329,7 +360,9 @@ impl Engine {
             audited_phase: RunPhase::Boot,
             events_until_audit: SelfCheck::current().is_thorough.then_some(0),
             next_condition_check_at: Time::MAX,
-        }
+        };
+        engine.arm_boot_faults();
+        engine
     }
 
     fn handle_event(&mut self, at: Time, event: EngineEvent) {
@@ -352,6 +385,7 @@ impl Engine {
                 self.run_fault_follow_up(at, plan_entry, action_number)
             }
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
+            EngineEvent::PauseFaults { host, until } => self.pause_faults(host, until),
             EngineEvent::LeaderGuessed { host } => {
                 self.note_new_guess(at);
                 let mut world = self.run_handle.world();

@@ -11,6 +11,7 @@ mod links;
 mod messages;
 mod names;
 pub(crate) mod properties;
+mod rollout;
 mod unmapped;
 
 pub use changes::NodeSettingOverrides;

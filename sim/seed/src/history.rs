@@ -2,6 +2,7 @@
 //! plan's triggers and to the trace, if there is one, and is then dropped. Only what a check
 //! chooses to keep is stored, so a run of a million events needs no more memory than a run of ten.
 
+mod boot;
 mod conclude;
 pub(crate) mod idle;
 mod recording;
@@ -28,6 +29,7 @@ use crate::readiness::Readiness;
 use crate::trigger::TriggerSource;
 use crate::verdict::{Excuse, RunTraceLine, Violation};
 use crate::world::{Countdown, EngineEvent, LastEventByKind, World};
+use boot::BootWatch;
 pub(crate) use conclude::ControlResults;
 use idle::IdleMeter;
 
@@ -164,6 +166,7 @@ pub struct History {
     /// The subscriber lists, with the most frequent events first.
     subscribers: Vec<EventSubscribers>,
     pub(crate) triggers: Vec<(TriggerSource, Countdown)>,
+    pub(crate) boot: BootWatch,
     pub(crate) readiness: Readiness,
     pub(crate) event_waiters: EventWaiters,
     /// The triggers whose event has occurred, as (plan entry, host, delay).
@@ -270,6 +273,9 @@ impl History {
         }
         if self.triggers_armed && self.may_trigger(subscribers) {
             self.fire_matching_triggers(world, host, event, event_name);
+        } else if self.boot.is_watching {
+            self.boot.on_event(event);
+            self.fire_matching_triggers(world, host, event, event_name);
         }
         if let Some(guess) = &mut world.env.leader_guess
             && event.printed_line().is_some_and(|line| guess.on_line(now, host, line))
@@ -361,8 +367,8 @@ impl History {
         if let Some(event) = any.downcast_ref::<ReadinessEvent>() {
             self.readiness.on_event(host, event);
             if matches!(event, ReadinessEvent::Ready) {
-                world.supervisor.on_ready(host);
                 let now = world.now();
+                world.supervisor.on_ready(host, now);
                 world.env.series.on_start_step(now);
             }
             if self.readiness.has_failed {

@@ -29,7 +29,7 @@ mod values;
 
 pub use between::HostGroups;
 pub use entry::FaultHead;
-pub(crate) use entry::{DrawnFault, FaultEntry, draw_faults};
+pub(crate) use entry::{DrawnFault, FaultEntry, FaultPhase, FaultScope, draw_faults};
 pub use expect::ExpectedOutcome;
 pub(crate) use names::{client_index, is_host_name, is_node_name};
 pub use params::shrink_candidates;

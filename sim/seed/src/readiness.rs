@@ -1,7 +1,7 @@
 //! Readiness: instead of a fixed `boot` time, the load phase may wait until the hosts report that
 //! they can serve. So does the read-back after the final fault.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::program::ReadinessEvent;
@@ -31,6 +31,8 @@ impl ReadinessCondition {
 pub(crate) struct Readiness {
     conditions: Vec<Option<ReadinessCondition>>,
     unready_hosts: BTreeSet<usize>,
+    /// Those of them whose health check has given up, with its last failure.
+    unhealthy_hosts: BTreeMap<usize, String>,
     /// Whether a host was not ready in time, or a setup command failed.
     pub has_failed: bool,
     /// Whether any program has reported `setup_complete`.
@@ -40,14 +42,20 @@ pub(crate) struct Readiness {
 impl Readiness {
     pub fn new(conditions: Vec<Option<ReadinessCondition>>) -> Readiness {
         let unready_hosts = (0..conditions.len()).filter(|h| conditions[*h].is_some()).collect();
-        Readiness { conditions, unready_hosts, has_failed: false, is_setup_complete: false }
+        Readiness { conditions, unready_hosts, ..Readiness::default() }
     }
 
     fn condition(&self, host: usize) -> Option<&ReadinessCondition> {
         self.conditions.get(host)?.as_ref()
     }
 
+    /// Why the host is unhealthy, if it is.
+    pub fn unhealthy_reason(&self, host: usize) -> Option<&str> {
+        self.unhealthy_hosts.get(&host).filter(|_| !self.is_ready(host)).map(String::as_str)
+    }
+
     pub fn on_boot(&mut self, host: usize) {
+        self.unhealthy_hosts.remove(&host);
         if self.condition(host).is_some_and(|condition| !condition.is_cluster_wide) {
             self.unready_hosts.insert(host);
         }
@@ -74,6 +82,9 @@ impl Readiness {
                 self.conditions[*host].as_ref().is_some_and(|condition| !condition.is_cluster_wide)
             }),
             ReadinessEvent::SetupFailed { .. } => self.has_failed = true,
+            ReadinessEvent::Unhealthy { why } => {
+                drop(self.unhealthy_hosts.insert(host, why.clone()))
+            }
             _ => {}
         }
     }

@@ -12,6 +12,7 @@ mod options;
 mod resumable;
 pub(crate) mod setup;
 pub(crate) mod simulate;
+mod third_party;
 mod tokio_rng;
 mod verdict;
 

@@ -41,7 +41,7 @@ pub enum SiteKind {
     Accept,
     /// A client's message has arrived.
     Request,
-    /// Another node's message has arrived.
+    /// Another node's message has arrived, or the node's request has arrived at another.
     Receive,
     /// One of the first messages has arrived from a node that was silent, as in a catch-up or an election.
     Resume,
@@ -162,8 +162,13 @@ fn stem_of(word: &str) -> &str {
     if is_random { "" } else { letters }
 }
 
+/// Appends the template of a log line.
+pub(crate) fn push_log_template(name: &mut String, line: &str) {
+    push_template(name, line, TEMPLATE_WORDS_MAX);
+}
+
 /// Appends the first words of `line` that consist of letters, each after a space.
-pub(crate) fn push_template(name: &mut String, line: &str) {
+pub(crate) fn push_template(name: &mut String, line: &str, words_max: usize) {
     let is_constant = |word: &&str| {
         word.len() > 1
             && word.chars().all(char::is_alphabetic)
@@ -171,7 +176,7 @@ pub(crate) fn push_template(name: &mut String, line: &str) {
             && stem_of(word) == *word
     };
     let words = line.split(|c: char| !c.is_alphanumeric()).filter(is_constant);
-    for word in words.take(TEMPLATE_WORDS_MAX) {
+    for word in words.take(words_max) {
         name.push(' ');
         name.push_str(word);
     }
@@ -211,8 +216,10 @@ mod tests {
 
     #[test]
     fn lines_that_differ_in_numbers_and_dates_have_one_template() {
-        let first = with(push_template, "101:M 01 Jan 2026 00:00:01.5 * Rewrite 3 started by n1");
-        let second = with(push_template, "7:M 28 Feb 2026 10:00:00.0 * Rewrite 8e1f started by n2");
+        let first =
+            with(push_log_template, "101:M 01 Jan 2026 00:00:01.5 * Rewrite 3 started by n1");
+        let second =
+            with(push_log_template, "7:M 28 Feb 2026 10:00:00.0 * Rewrite 8e1f started by n2");
         assert_eq!(first, " Rewrite started by");
         assert_eq!(first, second);
     }

@@ -24,6 +24,8 @@ pub enum TriggerSource {
     Disk(DiskEvent),
     /// A line of a server's output.
     Printed(LinePattern),
+    /// A request that has arrived at another node.
+    Request(LinePattern),
     /// A condition on a metric. It is polled, and occurs once.
     Metric(MetricCondition),
     /// A visit of a site. Only a search waits for one.
@@ -69,6 +71,16 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
         ),
         parse: |text, _| TriggerSource::printed(text),
     },
+    SourceKey {
+        field: field(
+            "request",
+            "pattern",
+            "Instead of `event`: a regular expression for the first 256 bytes of a node's request to \
+             another, in which unprintable bytes are spaces. It occurs on the sender, when the \
+             request has arrived and has no reply yet. `.` matches any request.",
+        ),
+        parse: |text, _| nonempty_pattern(text).map(TriggerSource::Request),
+    },
 ];
 
 fn parse_event(name: &str, events: &[&str]) -> Result<TriggerSource, String> {
@@ -79,6 +91,11 @@ fn parse_event(name: &str, events: &[&str]) -> Result<TriggerSource, String> {
     Ok(TriggerSource::event(name))
 }
 
+fn nonempty_pattern(text: &str) -> Result<LinePattern, String> {
+    let pattern = LinePattern::parse(text, "")?;
+    if pattern.is_empty() { Err("the pattern is empty".into()) } else { Ok(pattern) }
+}
+
 impl TriggerSource {
     pub(crate) fn event(name: &str) -> TriggerSource {
         DiskEvent::named(name)
@@ -86,11 +103,7 @@ impl TriggerSource {
     }
 
     pub(crate) fn printed(pattern: &str) -> Result<TriggerSource, String> {
-        let pattern = LinePattern::parse(pattern, "")?;
-        if pattern.is_empty() {
-            return Err("the pattern is empty".into());
-        }
-        Ok(TriggerSource::Printed(pattern))
+        nonempty_pattern(pattern).map(TriggerSource::Printed)
     }
 
     pub(crate) fn metric(
@@ -110,7 +123,10 @@ impl TriggerSource {
         match self {
             TriggerSource::Event(name) => Some(name),
             TriggerSource::Printed(_) => Some(PRINTED_EVENT),
-            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => None,
+            TriggerSource::Disk(_)
+            | TriggerSource::Request(_)
+            | TriggerSource::Metric(_)
+            | TriggerSource::Site { .. } => None,
         }
     }
 
@@ -120,7 +136,9 @@ impl TriggerSource {
         match self {
             TriggerSource::Event(_) | TriggerSource::Disk(_) => Some(("event", self.to_string())),
             TriggerSource::Printed(pattern) => Some(("printed", pattern.show())),
-            TriggerSource::Metric(_) | TriggerSource::Site { .. } => None,
+            TriggerSource::Request(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => {
+                None
+            }
         }
     }
 
@@ -129,7 +147,10 @@ impl TriggerSource {
         match self {
             TriggerSource::Event(name) => name == event_name,
             TriggerSource::Printed(_) => true,
-            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => false,
+            TriggerSource::Disk(_)
+            | TriggerSource::Request(_)
+            | TriggerSource::Metric(_)
+            | TriggerSource::Site { .. } => false,
         }
     }
 
@@ -146,7 +167,10 @@ impl TriggerSource {
             TriggerSource::Printed(pattern) => {
                 is_output_watched && event.printed_line().is_some_and(|line| pattern.matches(line))
             }
-            TriggerSource::Disk(_) | TriggerSource::Metric(_) | TriggerSource::Site { .. } => false,
+            TriggerSource::Disk(_)
+            | TriggerSource::Request(_)
+            | TriggerSource::Metric(_)
+            | TriggerSource::Site { .. } => false,
         }
     }
 }
@@ -159,6 +183,7 @@ impl fmt::Display for TriggerSource {
             TriggerSource::Event(name) => formatter.write_str(name),
             TriggerSource::Disk(event) => formatter.write_str(event.name()),
             TriggerSource::Printed(pattern) => write!(formatter, "printed /{}/", pattern.show()),
+            TriggerSource::Request(pattern) => write!(formatter, "request /{}/", pattern.show()),
             TriggerSource::Metric(condition) => formatter.write_str(&condition.text),
             TriggerSource::Site { site, .. } => write!(formatter, "site {site}"),
         }

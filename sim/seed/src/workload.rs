@@ -5,6 +5,8 @@
 //! host. A [`Workload`] creates a new [`WorkloadRun`] for each run, so no state carries over
 //! between runs.
 
+mod outages;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 
 mod damage;
 mod data;
+mod directories;
 mod durability;
 pub mod flat;
 mod invariants;

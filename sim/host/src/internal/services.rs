@@ -1,7 +1,8 @@
-//! Hosts as services: their names and addresses, their start order and their restarts.
+//! Hosts as services: their start order, their restarts and their replacement.
 
 use std::time::Duration;
 
+use super::addresses::Networks;
 use crate::settings::Setting;
 
 /// How the simulator supervises a host, and what it is called.
@@ -9,6 +10,10 @@ use crate::settings::Setting;
 pub struct ServiceSpec {
     /// The names that resolve to the host, besides its own and its group's.
     pub aliases: Vec<String>,
+    /// The networks that it is on.
+    pub networks: Networks,
+    /// The names of the volumes that it shares with other hosts.
+    pub shared_volumes: Vec<String>,
     /// What follows an exit of its program.
     pub restart: RestartPolicy,
     /// What it waits for before it starts.
@@ -17,10 +22,42 @@ pub struct ServiceSpec {
     pub start_within: Duration,
     /// Whether only the faults that name the host hit it.
     pub is_fault_free: bool,
-    /// Whether it runs an image. Its disk is then synced before the load phase.
+    /// Whether it runs software that the user only depends on, which gets fewer faults.
+    pub is_third_party: bool,
+    /// Whether its disk loses nothing in a power loss.
+    pub is_battery_backed: bool,
+    /// Whether it runs an image. Its disk is then synced before the load phase, and it restarts as
+    /// in Docker.
     pub has_image: bool,
     /// Whether its image has a probe that runs again after the heal.
     pub has_health_check: bool,
+    /// Whether it reports in each boot that it is ready.
+    pub reports_readiness: bool,
+    /// For how long after a start its health check may fail, before the host is unhealthy.
+    pub healthy_within: Duration,
+    /// The longest time from a recovery to the end of the probe that notices it.
+    pub probe_delay_max: Duration,
+}
+
+/// What rollouts have done to a host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Deployment {
+    /// How often its container has been replaced by a new one.
+    pub recreation_count: u32,
+    /// Whether it has left its previous version.
+    pub is_upgraded: bool,
+}
+
+/// The simulator's supervision of a host, as the host's programs see it.
+pub trait Supervision {
+    /// What the host has to run in this boot.
+    fn deployment(&self) -> Deployment;
+
+    /// If the host shares its disk with others, the name of the first of them.
+    fn shared_disk_owner(&self) -> Option<String>;
+
+    /// Ends the active faults, and lets none begin for `duration`.
+    fn pause_faults(&self, duration: Duration);
 }
 
 /// The setting `restart`. Source: docs.docker.com, "Start containers automatically".
@@ -80,6 +117,8 @@ crate::settings! {
     pub enum StartCondition {
         /// Its readiness condition holds, if it has one.
         Ready = "ready",
+        /// Like `ready`, but the run cannot start if the group is unhealthy first.
+        Healthy = "healthy",
         /// Its program has started.
         Started = "started",
         /// Its program has exited with 0.
@@ -120,19 +159,4 @@ pub enum DnsFault {
     NoSuchName,
     /// There is no response.
     Timeout,
-}
-
-/// The names and addresses of a run, as one host sees them.
-pub trait NameService {
-    /// The hosts to which the lower-case `name` resolves.
-    fn resolve(&self, name: &str) -> Vec<String>;
-
-    /// How often `host` has changed its address.
-    fn address_change_count(&self, host: &str) -> u32;
-
-    /// Returns the fault that applies to a query of this host, and counts that as its effect.
-    fn apply_dns_fault(&self) -> Option<DnsFault>;
-
-    /// Whether the scenario has a fault on lookups or addresses, which `/etc/hosts` would hide.
-    fn has_name_faults(&self) -> bool;
 }

@@ -28,7 +28,7 @@ pub fn of_syscall(ctx: &Context) -> String {
 /// The function that is waking or starting a thread. Unwinding is slow, so this is `None` unless an
 /// operation that has to be attributed comes soon.
 pub fn of_wakeup(ctx: &Context) -> Option<String> {
-    if !ctx.machine.vfs.disk.wants_caller_soon(ctx) {
+    if !ctx.machine.vfs.disk.wants_caller_soon() {
         return None;
     }
     let count = &ctx.machine.debugger.unwound_wakeups;

@@ -28,9 +28,13 @@ host::settings! {
         image: Text = "";
         /// `USER` or `USER:GROUP`, by name or number, instead of the image's.
         user: Text = "";
+        /// The user's additional groups, by name or number, separated by spaces.
+        group_add: Text = "";
         /// Mounts in the image, separated by spaces: `SOURCE:/TARGET` (a file or directory of yours,
-        /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Add `:ro` for read-only;
-        /// `/:ro` applies to the rest of the image.
+        /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Options follow a colon,
+        /// separated by commas: `ro`, `noexec`, `nocopy`, `share=NAME` (the same files on every host
+        /// with that name), `subpath=PATH`, `size=SIZE`, `mode=OCTAL`, `uid=ID`, `gid=ID`, and
+        /// `text=CONTENT` (a file). `/:ro` applies to the rest of the image.
         volumes: Text = "";
     }
 }
@@ -44,6 +48,18 @@ pub struct Container {
     /// With resolved targets. A volume precedes those below it.
     pub volumes: Vec<Volume>,
     pub first_pid: Pid,
+    pub instance: Arc<Instance>,
+}
+
+/// What a container was created from. The directories of its image refer to this on the disk, where a
+/// later start finds out whether it is still the same container.
+#[derive(Debug)]
+pub struct Instance {
+    pub image: Arc<Image>,
+    /// See [`host::internal::services::Deployment`].
+    pub recreation_count: u32,
+    /// The targets of the volumes that the next container can take over.
+    pub lasting_targets: Vec<PathBuf>,
 }
 
 impl ImageSettings {
@@ -60,30 +76,44 @@ impl ImageSettings {
         crate::tracer::affinity::release_tracer();
         let image = images::open(&self.image.0, directory).map_err(|error| error.to_string())?;
         let name = if self.user.0.is_empty() { &image.config.user } else { &self.user.0 };
-        let (user, home) = users::look_up(&image, name)
+        let (user, home) = users::look_up(&image, name, &self.group_add.0)
             .map_err(|why| format!("image `{}`: {why}", self.image.0))?;
         let volume =
-            |source, target: &str| Volume { source, target: target.into(), is_read_only: false };
+            |source, target: &str| Volume { source, target: target.into(), ..Volume::default() };
         let mut volumes = volumes::parse(&self.volumes.0, directory)?;
         volumes
             .extend(image.config.volumes.iter().map(|target| volume(VolumeSource::Disk, target)));
         volumes
             .extend(["/dev/shm", assertions::DIRECTORY].map(|it| volume(VolumeSource::Tmpfs, it)));
         volumes.push(volume(VolumeSource::Disk, "/dev"));
-        let container =
-            Container { image, user, home, volumes: Vec::new(), first_pid: FIRST_PID_UNDER_INIT };
+        let instance =
+            Instance { image: image.clone(), recreation_count: 0, lasting_targets: Vec::new() }
+                .into();
+        let container = Container {
+            image,
+            user,
+            home,
+            volumes: Vec::new(),
+            first_pid: FIRST_PID_UNDER_INIT,
+            instance,
+        };
         for volume in &mut volumes {
             volume.target = vfs::image_root::resolve_in_image(&container, &volume.target);
         }
         // Of two with the same target, the user's stays.
         volumes.sort_by(|one, other| one.target.cmp(&other.target));
         volumes.dedup_by(|later, earlier| later.target == earlier.target);
-        Ok(Some(Container { volumes, ..container }))
+        Ok(Some(Container { volumes, ..container }.with_recreation_count(0)))
+    }
+
+    /// The names of the volumes that other hosts may mount too.
+    pub(crate) fn shared_volumes(&self) -> Vec<String> {
+        volumes::shared_names(&self.volumes.0)
     }
 
     /// Fails if a setting that needs an image has none.
     pub(crate) fn check_unused(&self) -> Result<(), String> {
-        match [("user", &self.user), ("volumes", &self.volumes)]
+        match [("user", &self.user), ("group_add", &self.group_add), ("volumes", &self.volumes)]
             .iter()
             .find(|(_, it)| !it.0.is_empty())
         {
@@ -92,8 +122,13 @@ impl ImageSettings {
         }
     }
 
-    /// Opens the image, and tells whether it or its mounts have commands of a test template.
-    pub fn inspect(&self, directory: &Path) -> Result<(Arc<Image>, bool), String> {
+    /// Opens the image, and checks the other settings against it.
+    pub fn open_image(&self, directory: &Path) -> Result<Arc<Image>, String> {
+        Ok(self.open(directory)?.ok_or("`image` is empty")?.image)
+    }
+
+    /// Whether the image or its mounts have commands of a test template.
+    pub fn has_test_commands(&self, directory: &Path) -> Result<bool, String> {
         let container = self.open(directory)?.ok_or("`image` is empty")?;
         let launch = container.clone().launch(
             vec![String::new()],
@@ -103,8 +138,7 @@ impl ImageSettings {
         )?;
         let tree =
             vfs::disk_tree(&launch, vfs::PROJECT_MTIME).map_err(|error| error.to_string())?;
-        let has_test_commands = !test_commands::find(&container, &tree).is_empty();
-        Ok((container.image, has_test_commands))
+        Ok(!test_commands::find(&container, &tree, filesystem::ROOT).is_empty())
     }
 
     /// Identifies the image, if there is one.
@@ -128,11 +162,15 @@ impl Container {
         format!("{} {:?} {:x}", self.image.id, self.user, volumes::fingerprint(&self.volumes))
     }
 
-    pub fn tmpfs_points(&self) -> impl Iterator<Item = &Path> {
-        self.volumes
-            .iter()
-            .filter(|it| it.source == VolumeSource::Tmpfs)
-            .map(|it| it.target.as_path())
+    pub fn with_recreation_count(self, recreation_count: u32) -> Container {
+        let lasting = self.volumes.iter().filter(|it| it.survives_recreation());
+        let lasting_targets = lasting.map(|it| it.target.clone()).collect();
+        let instance = Instance { image: self.image.clone(), recreation_count, lasting_targets };
+        Container { instance: instance.into(), ..self }
+    }
+
+    pub fn has_shared_volumes(&self) -> bool {
+        self.volumes.iter().any(|it| it.options.shared_name.is_some())
     }
 
     /// The innermost volume that contains the resolved `path`.

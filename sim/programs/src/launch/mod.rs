@@ -15,6 +15,7 @@ mod visibility;
 mod volumes;
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -27,17 +28,18 @@ use host::{Host, LinePattern, Members};
 pub use client::ClientSettings;
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
-pub use container::{Container, ImageSettings};
+pub use container::{Container, ImageSettings, Instance};
 pub use copy::is_omitted;
 pub(crate) use placeholders::Placeholders;
 pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
-pub use volumes::{Volume, VolumeSource};
+pub use volumes::{Volume, VolumeSource, escape_option};
 
-use crate::boot::Shutdown;
+use crate::boot::{Shutdown, StopCondition};
 use crate::companions::Companions;
 use crate::controller::Controller;
 use crate::net::contacts::ServerContacts;
+use crate::net::hosts::ExtraHosts;
 use crate::{Journal, Program};
 use copy::Fidelity;
 
@@ -145,8 +147,13 @@ pub struct Launch {
     /// What is copied onto a new disk before `program.files`.
     pub(crate) file_mappings: Vec<files::FileMapping>,
     pub(crate) hostname: Option<String>,
+    /// The host's addresses on the networks that give it one.
+    pub(crate) static_addresses: Vec<Ipv4Addr>,
+    pub(crate) extra_hosts: ExtraHosts,
     pub(crate) container: Option<Arc<Container>>,
     pub(crate) shutdown: Shutdown,
+    /// If set, it is polled, and takes the place of the host's request to stop.
+    pub(crate) stop_condition: Option<StopCondition>,
     pub(crate) keeps_stdin_open: bool,
     pub(crate) companions: Companions,
     pub(crate) ignored_assertions: LinePattern,
@@ -194,8 +201,11 @@ impl Launch {
             has_fresh_files: false,
             file_mappings: Vec::new(),
             hostname: None,
+            static_addresses: Vec::new(),
+            extra_hosts: ExtraHosts::default(),
             container: None,
             shutdown: Shutdown::default(),
+            stop_condition: None,
             keeps_stdin_open: false,
             companions: Companions::default(),
             ignored_assertions: LinePattern::default(),
@@ -250,12 +260,12 @@ impl Launch {
         }
     }
 
-    /// Sets an environment variable, given as `NAME=value`.
+    /// Sets an environment variable, given as `NAME=value`. A bare `NAME` unsets it.
     pub fn set_variable(&mut self, variable: &str) {
         let name = variable.split('=').next();
         // getenv returns the first match, so a default of the same name has to go.
         self.program.env.retain(|default| default.split('=').next() != name);
-        self.program.env.push(variable.into());
+        self.program.env.extend(variable.contains('=').then(|| variable.into()));
         self.program.shown.extend(visibility::directories_of_search_paths(&[variable.into()]));
     }
 
@@ -263,6 +273,7 @@ impl Launch {
     /// own for local runs, in which a violation would go unseen.
     pub(crate) fn capture_assertions(&mut self) {
         crate::assertions::environment().iter().for_each(|variable| self.set_variable(variable));
+        self.set_variable(&crate::stop_faults::variable());
     }
 
     /// The real path for one that programs see.

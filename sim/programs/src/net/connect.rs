@@ -285,7 +285,12 @@ async fn dial(
     to: SocketAddr,
     timeout: Duration,
 ) -> std::io::Result<host::Conn> {
-    if let Route::Host(name) = route(host, to.ip()) {
+    let first_route = route(host, to.ip());
+    if first_route == Route::Filtered {
+        host.clock().sleep(timeout).await;
+        return Err(ErrorKind::TimedOut.into());
+    }
+    if let Route::Host(name) = first_route {
         let address = Addr(format!("{name}:{}", to.port()));
         let result = host.net().dial_from(source_port, &address, timeout).await;
         // The peer may have changed its address while the SYN was retransmitted.

@@ -288,7 +288,7 @@ impl Network {
     ) -> bool {
         let score = |socket: &Socket| {
             let peer = socket.peer.borrow().as_ref().and_then(Address::as_inet);
-            let specificity = Claim::of(socket).specificity(to.ip())?;
+            let specificity = Claim::of(socket).specificity(self.canonical(to.ip()))?;
             peer.is_none_or(|peer| peer == from).then_some((peer.is_some(), specificity))
         };
         let mut sockets = self.ports.sockets_on(SocketType::SOCK_DGRAM, to.port());

@@ -1,67 +1,79 @@
-//! The IP addresses of hosts. Host `n3` is 10.0.0.3, and the client `c3` is 10.1.0.3. Each change of a
-//! host's address adds 2 to the second number.
+//! The IP addresses of hosts, as a program finds and shows them.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use host::Host;
+pub use host::internal::addresses::Route;
+use host::internal::addresses::{dynamic_address, owner_of_dynamic_address};
+use host::settings::Setting;
 
 use crate::machine::Machine;
 
-/// After this many changes, a host has its first address again.
-const ADDRESSES_PER_HOST: u32 = 100;
-
-/// Where packets for an address go.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Route {
-    /// To the host of this name, if there is one.
-    Host(String),
-    /// Nowhere, because the host that had the address has changed it.
-    Abandoned,
-    Unreachable,
+thread_local! {
+    /// The hosts at the static addresses that programs have used. Each run has a thread of its own.
+    static STATIC_OWNERS: RefCell<BTreeMap<Ipv4Addr, String>> = RefCell::default();
 }
 
-fn address_change_count(viewer: &Host, name: &str) -> u32 {
-    viewer.raw_backend().name_service().map_or(0, |names| names.address_change_count(name))
+/// The setting `extra_hosts`: more lines of `/etc/hosts`.
+#[derive(Clone, Debug, Default)]
+pub struct ExtraHosts(Vec<(String, IpAddr)>);
+
+impl Setting for ExtraHosts {
+    const KIND: &'static str = "text";
+
+    fn parse(text: &str, _: &'static str) -> Result<ExtraHosts, String> {
+        let parse = |word: &str| {
+            let entry =
+                word.split_once('=').and_then(|(name, ip)| Some((name.into(), ip.parse().ok()?)));
+            entry.ok_or(format!("`{word}` is not NAME=ADDRESS"))
+        };
+        text.split_whitespace().map(parse).collect::<Result<_, _>>().map(ExtraHosts)
+    }
+
+    fn show(&self) -> String {
+        self.0.iter().map(|(name, ip)| format!("{name}={ip}")).collect::<Vec<_>>().join(" ")
+    }
 }
 
-/// The current address of the host `name`.
+/// The address at which `viewer` reaches the host `name`.
 pub fn ip_of_host(viewer: &Host, name: &str) -> Ipv4Addr {
-    encode(name, address_change_count(viewer, name))
-}
-
-fn encode(name: &str, change_count: u32) -> Ipv4Addr {
-    let number: u16 = name.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0);
-    let [high, low] = number.to_be_bytes();
-    let subnet = 2 * (change_count % ADDRESSES_PER_HOST) as u8 + u8::from(!name.starts_with('n'));
-    Ipv4Addr::new(10, subnet, high, low)
-}
-
-/// The inverse of [`encode`].
-fn decode(ip: IpAddr) -> Option<(String, u32)> {
-    let IpAddr::V4(ip) = ip else { return None };
-    let [10, subnet, high, low] = ip.octets() else { return None };
-    let prefix = if subnet % 2 == 0 { 'n' } else { 'c' };
-    let change_count = Some(u32::from(subnet / 2)).filter(|count| *count < ADDRESSES_PER_HOST)?;
-    Some((format!("{prefix}{}", u16::from_be_bytes([high, low])), change_count))
+    let Some(names) = viewer.raw_backend().name_service() else { return dynamic_address(name, 0) };
+    let ip = names.address_of(name);
+    remember_owner(ip, name);
+    ip
 }
 
 pub fn route(viewer: &Host, ip: IpAddr) -> Route {
-    let Some((name, change_count)) = decode(ip) else { return Route::Unreachable };
-    match address_change_count(viewer, &name) {
-        current if current % ADDRESSES_PER_HOST == change_count => Route::Host(name),
-        current if current > change_count => Route::Abandoned,
-        _ => Route::Unreachable,
+    let IpAddr::V4(ip) = ip else { return Route::Unreachable };
+    let route = match (viewer.raw_backend().name_service(), owner_of_dynamic_address(ip)) {
+        (Some(names), _) => names.route(ip),
+        (None, Some((name, 0))) => Route::Host(name),
+        (None, _) => Route::Unreachable,
+    };
+    if let Route::Host(name) = &route {
+        remember_owner(ip, name);
+    }
+    route
+}
+
+fn remember_owner(ip: Ipv4Addr, name: &str) {
+    if owner_of_dynamic_address(ip).is_none_or(|(owner, _)| owner != name) {
+        STATIC_OWNERS.with_borrow_mut(|owners| owners.insert(ip, name.into()));
     }
 }
 
 /// Formats an address with the name of its host, as in `n2:7000`.
 pub fn format_endpoint(address: SocketAddr) -> String {
-    decode(address.ip())
-        .map_or(address.to_string(), |(host, _)| format!("{host}:{}", address.port()))
+    let IpAddr::V4(ip) = address.ip() else { return address.to_string() };
+    let fixed = STATIC_OWNERS.try_with(|owners| owners.borrow().get(&ip).cloned()).ok().flatten();
+    let host = fixed.or_else(|| Some(owner_of_dynamic_address(ip)?.0));
+    host.map_or(address.to_string(), |host| format!("{host}:{}", address.port()))
 }
 
 /// The content of `/etc/hosts`. It lists the other servers to save their lookups a query, unless a
-/// fault is to affect those.
+/// fault or a network is to affect those.
 pub fn hosts_file(machine: &Machine) -> String {
     let Machine { host, hostname, .. } = machine;
     let own_names = if hostname == host.name() {
@@ -69,30 +81,16 @@ pub fn hosts_file(machine: &Machine) -> String {
     } else {
         format!("{hostname} {}", host.name())
     };
-    let mut text =
-        format!("127.0.0.1 localhost\n::1 localhost\n{} {own_names}\n", machine.network.ip);
-    if !host.raw_backend().name_service().is_some_and(|names| names.has_name_faults()) {
+    let network = &machine.network;
+    let mut text = "127.0.0.1 localhost\n::1 localhost\n".to_string();
+    text.extend(network.extra_hosts.0.iter().map(|(name, ip)| format!("{ip} {name}\n")));
+    let own = [&network.ip].into_iter().chain(&network.other_ips);
+    text.extend(own.map(|ip| format!("{ip} {own_names}\n")));
+    if !host.raw_backend().name_service().is_some_and(|names| names.requires_dns()) {
         let others = machine.program.members.all.iter().filter(|it| it.name != host.name());
         text.extend(others.map(|it| format!("{} {}\n", ip_of_host(host, &it.name), it.name)));
         let renamed = machine.network.test_names();
         text.extend(renamed.map(|(name, it)| format!("{} {name}\n", ip_of_host(host, &it))));
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_tells_its_host_and_its_age() {
-        assert_eq!(encode("n3", 0), Ipv4Addr::new(10, 0, 0, 3));
-        assert_eq!(encode("c300", 1), Ipv4Addr::new(10, 3, 1, 44));
-        for name in ["n1", "n64", "c1", "c1000"] {
-            for count in [0, 1, 99] {
-                assert_eq!(decode(encode(name, count).into()), Some((name.into(), count)));
-            }
-        }
-        assert_eq!(decode(Ipv4Addr::new(10, 255, 255, 1).into()), None);
-    }
 }

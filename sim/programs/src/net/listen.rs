@@ -204,9 +204,18 @@ pub(super) fn free_slots(listener: &Socket) -> usize {
 }
 
 impl Network {
+    /// Whether other hosts can connect to any TCP port.
+    pub fn is_reachable(&self) -> bool {
+        self.tcp_listeners.borrow().values().any(|port| port.remote.is_some())
+    }
+
     /// Chooses the listener for a connection to `address`. Its queue is full only if all are.
     pub(super) fn choose_listener(&self, address: SocketAddr) -> Option<Rc<Socket>> {
-        let mut matching = self.tcp_listeners.borrow().get(&address.port())?.matching(address.ip());
+        let mut matching = self
+            .tcp_listeners
+            .borrow()
+            .get(&address.port())?
+            .matching(self.canonical(address.ip()));
         if matching.len() > 1 {
             let first = self.reuse_port_rng.borrow_mut().below(matching.len() as u64);
             matching.rotate_left(first as usize);

@@ -21,12 +21,13 @@ mod options;
 mod ports;
 mod socket;
 mod stream;
+pub mod tables;
 mod tcp;
 mod udp;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ use host::{Host, IoClass, Rng};
 pub use address::Address;
 pub use ancillary::ControlMessage;
 pub use listen::BACKLOG_MAX;
-pub use ports::PortHistory;
+pub use ports::{PortHistory, SocketFiles};
 pub use socket::{Incoming, Outgoing, Preview, Socket};
 
 use crate::controller::Controller;
@@ -52,6 +53,9 @@ const IO_CLASS: IoClass = IoClass("program");
 pub struct Network {
     host: Host,
     ip: Ipv4Addr,
+    /// Its static addresses on other networks. A socket that is bound to any gets the traffic of all.
+    other_ips: Vec<Ipv4Addr>,
+    extra_hosts: hosts::ExtraHosts,
     tasks: Rc<Tasks>,
     pub ports: Ports,
     tcp_listeners: RefCell<BTreeMap<u16, PortListeners>>,
@@ -76,10 +80,19 @@ impl Network {
         self.tcp_listeners.borrow().contains_key(&port)
     }
 
-    pub fn new(host: Host, tasks: Rc<Tasks>, history: PortHistory, launch: &Launch) -> Rc<Network> {
+    pub fn new(
+        host: Host,
+        tasks: Rc<Tasks>,
+        history: PortHistory,
+        socket_files: Rc<SocketFiles>,
+        launch: &Launch,
+    ) -> Rc<Network> {
+        let ip = hosts::ip_of_host(&host, host.name());
         Rc::new(Network {
-            ip: hosts::ip_of_host(&host, host.name()),
-            ports: Ports::new(host.clock(), history),
+            ip,
+            other_ips: launch.static_addresses.iter().copied().filter(|it| *it != ip).collect(),
+            extra_hosts: launch.extra_hosts.clone(),
+            ports: Ports::new(host.clock(), history, socket_files),
             tcp_listeners: RefCell::default(),
             udp_receivers: RefCell::default(),
             next_socket_id: Cell::new(0),
@@ -100,7 +113,12 @@ impl Network {
     }
 
     /// Whether `ip` is an address of this host.
-    fn is_local(&self, ip: std::net::IpAddr) -> bool {
-        ip.is_loopback() || ip.is_unspecified() || ip == self.ip
+    fn is_local(&self, ip: IpAddr) -> bool {
+        ip.is_loopback() || ip.is_unspecified() || self.canonical(ip) == self.ip
+    }
+
+    /// Replaces any of the host's other addresses with its first.
+    fn canonical(&self, ip: IpAddr) -> IpAddr {
+        if self.other_ips.iter().any(|other| *other == ip) { self.ip.into() } else { ip }
     }
 }

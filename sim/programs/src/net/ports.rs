@@ -34,7 +34,7 @@ impl Claim {
     fn new(socket: &Socket, ip: IpAddr) -> Claim {
         let options = socket.options.borrow();
         Claim {
-            ip,
+            ip: socket.network.canonical(ip),
             is_ipv6_only: options.is_ipv6_only(),
             reuses_address: options.is_set(SocketOption::SO_REUSEADDR),
             reuses_port: options.is_set(SocketOption::SO_REUSEPORT),
@@ -74,6 +74,12 @@ pub(super) enum UnixName {
     Inode(NodeId),
 }
 
+type UnixNames = RefCell<BTreeMap<UnixName, Weak<Socket>>>;
+
+/// The sockets that are bound to files, which all containers on a kernel can reach.
+#[derive(Default)]
+pub struct SocketFiles(UnixNames);
+
 /// What the kernel remembers about ports after their processes are gone.
 #[derive(Clone)]
 pub struct PortHistory {
@@ -98,7 +104,8 @@ type SocketsById = BTreeMap<u64, Weak<Socket>>;
 pub struct Ports {
     clock: Clock,
     bound: RefCell<BTreeMap<(SocketType, u16), SocketsById>>,
-    unix_names: RefCell<BTreeMap<UnixName, Weak<Socket>>>,
+    abstract_names: UnixNames,
+    socket_files: Rc<SocketFiles>,
     history: RefCell<PortHistory>,
 }
 
@@ -115,11 +122,12 @@ impl Socket {
 }
 
 impl Ports {
-    pub(super) fn new(clock: Clock, history: PortHistory) -> Ports {
+    pub(super) fn new(clock: Clock, history: PortHistory, socket_files: Rc<SocketFiles>) -> Ports {
         Ports {
             clock,
             bound: RefCell::default(),
-            unix_names: RefCell::default(),
+            abstract_names: RefCell::default(),
+            socket_files,
             history: RefCell::new(history),
         }
     }
@@ -200,7 +208,9 @@ impl Ports {
     /// Frees the port or the name of a socket that is being closed.
     pub(super) fn release(&self, socket: &Socket) {
         if matches!(&*socket.local.borrow(), Address::Unix(name) if !name.is_empty()) {
-            self.unix_names.borrow_mut().retain(|_, socket| socket.strong_count() > 0);
+            for names in [&self.abstract_names, &self.socket_files.0] {
+                names.borrow_mut().retain(|_, socket| socket.strong_count() > 0);
+            }
         }
         let key = (socket.kind, socket.local_inet().port());
         let mut bound = self.bound.borrow_mut();
@@ -217,15 +227,37 @@ impl Ports {
         claims.insert(Claim::of(socket), self.clock.now() + TIME_WAIT);
     }
 
+    /// The IP sockets of a type that have a port.
+    pub(super) fn bound_sockets(&self, kind: SocketType) -> Vec<Rc<Socket>> {
+        let bound = self.bound.borrow();
+        let ports = bound.range((kind, 0)..=(kind, u16::MAX));
+        ports.flat_map(|(_, sockets)| sockets.values()).filter_map(Weak::upgrade).collect()
+    }
+
+    /// The Unix sockets that have a name, on any host that shares this one's files.
+    pub(super) fn named_sockets(&self) -> Vec<Rc<Socket>> {
+        let of = |names: &UnixNames| {
+            names.borrow().values().filter_map(Weak::upgrade).collect::<Vec<_>>()
+        };
+        [of(&self.abstract_names), of(&self.socket_files.0)].concat()
+    }
+
+    fn table_of(&self, name: &UnixName) -> &UnixNames {
+        match name {
+            UnixName::Abstract(..) => &self.abstract_names,
+            UnixName::Inode(_) => &self.socket_files.0,
+        }
+    }
+
     pub(super) fn unix_socket(&self, name: &UnixName) -> Option<Rc<Socket>> {
-        self.unix_names.borrow().get(name)?.upgrade()
+        self.table_of(name).borrow().get(name)?.upgrade()
     }
 
     pub(super) fn bind_unix(&self, socket: &Rc<Socket>, name: UnixName) -> SysResult {
         if self.unix_socket(&name).is_some() {
             return Err(Errno::EADDRINUSE);
         }
-        self.unix_names.borrow_mut().insert(name, Rc::downgrade(socket));
+        self.table_of(&name).borrow_mut().insert(name, Rc::downgrade(socket));
         Ok(())
     }
 }

@@ -33,7 +33,10 @@ impl Node<'_> {
             Some(placeholders.expand(&supervision.hostname.0)).filter(|it| !it.is_empty());
         let name = hostname.as_deref().unwrap_or(self.host.name());
         let directory = project.directory()?;
-        let mut launch = match (image.open(&directory)?, role) {
+        let container = image.open(&directory)?;
+        let container =
+            container.map(|it| it.with_recreation_count(self.deployment.recreation_count));
+        let mut launch = match (container, role) {
             (None, Role::Server) => Launch::on_host(line, self.host, self.members, project)?,
             (None, Role::Other) => {
                 Launch::on_host(line, self.host, self.members, &project.for_other_commands())?
@@ -55,6 +58,9 @@ impl Node<'_> {
         launch.shutdown =
             entrypoint.shutdown(launch.container.as_ref().map(|it| &it.image.config))?;
         launch.hostname = hostname;
+        launch.static_addresses =
+            supervision.networks.0.iter().filter_map(|it| it.address).collect();
+        launch.extra_hosts = supervision.extra_hosts.clone();
         launch.keeps_stdin_open = entrypoint.stdin_open && role == Role::Server;
         launch.crash_model = file_system.crash_model;
         launch.ignored_assertions = service.ignored_assertions.clone();
@@ -117,6 +123,7 @@ impl Node<'_> {
                     program: self.companion(line, &mut launch)?,
                     delay,
                     timeout: service.ready_timeout,
+                    timing: self.settings.health.clone(),
                 })))
             }
             _ => None,

@@ -1,8 +1,8 @@
-//! Runs `init` once for all seeds of a process. It runs on a copy of the host with a fixed seed, and the
-//! host itself only waits as long and prints the same. A seed is therefore the same whether or not an
-//! earlier one has filled the cache.
+//! Runs `init`, or the first start of a third-party server, once for all seeds of a process. It runs on a
+//! copy of the host with a fixed seed, and the host itself only waits as long and prints the same. A seed
+//! is therefore the same whether or not an earlier one has filled the cache.
 //!
-//! The host runs `init` itself if a fault could hit it, or if it fails, uses the network, reads the
+//! The host does the work itself if a fault could hit it, or if it fails, uses the network, reads the
 //! machine id or the boot id, or does anything else that is reported.
 
 use std::collections::VecDeque;
@@ -13,18 +13,36 @@ use std::time::Duration;
 use filesystem::Tree;
 use host::backend::Attachment;
 use host::internal::{IsolatedTask, Isolation};
-use host::{Host, Mutex};
+use host::{Host, Mono, Mutex};
 
 use crate::abi::WaitStatus;
 use crate::boot::supervise;
 use crate::debug::{DebugOptions, Log, LogSource};
+use crate::machine::Machine;
 use crate::net::contacts::ServerContacts;
 use crate::{Launch, OutputLine, ProgramEvent, vfs};
 
 /// The most disks in the cache. A variable in the command gives one for each of its values.
 const ENTRIES_MAX: usize = 16;
 
-/// What `init` did.
+/// A server has finished its first start once other hosts can reach it, and it has been silent for this
+/// long. The temporary server that an entrypoint runs for its scripts listens only locally.
+const SILENCE_MIN: Duration = Duration::from_secs(2);
+/// One that takes longer is stopped, and its first start is not shared.
+const FIRST_START_MAX: Duration = Duration::from_secs(30);
+/// A first start that writes less is too cheap to be worth replacing with a second one.
+const FIRST_START_BYTES_MIN: u64 = 1 << 20;
+
+/// What prepares a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Preparation {
+    /// A command that exits with 0.
+    Init,
+    /// A server, which is stopped gracefully once it has started up. That may take this long at most.
+    FirstStart(Duration),
+}
+
+/// What a preparation did.
 struct InitResult {
     tree: Tree,
     duration: Duration,
@@ -34,18 +52,19 @@ struct InitResult {
 /// By key, oldest first. `None` if each seed has to run the command.
 static CACHE: Mutex<VecDeque<(String, Option<Arc<InitResult>>)>> = Mutex::new(VecDeque::new());
 
-/// Takes the time that `init` takes, and returns its files. `None` if the host has to run it.
-pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
+/// Takes the time that `launch` takes, and returns its files. `None` if the host has to run it.
+pub(super) async fn replay(host: &Host, launch: &Launch, kind: Preparation) -> Option<Tree> {
     // A copy of the project has too many inputs to compare.
-    let isolation = host::internal::isolation(host).filter(|_| !launch.copies_project)?;
+    let isolation = host::internal::isolation(host)
+        .filter(|it| !launch.copies_project && !it.time_without_faults.is_zero())?;
     let log = Log::of(host);
     let debugging = host
         .attachment::<DebugOptions>()
         .filter(|options| options.gdb.is_some() || log.is_enabled(LogSource::Syscall));
     let is_logged = debugging.is_some();
     let result = match debugging {
-        Some(options) => run_isolated(&isolation, launch, Some(options)),
-        None => look_up_or_run(host, &isolation, launch),
+        Some(options) => run_isolated(&isolation, launch, kind, Some(options)),
+        None => look_up_or_run(host, &isolation, launch, kind),
     }?;
     if result.duration >= isolation.time_without_faults {
         return None;
@@ -60,12 +79,17 @@ pub(super) async fn replay(host: &Host, launch: &Launch) -> Option<Tree> {
     Some(result.tree.clone())
 }
 
-fn look_up_or_run(host: &Host, isolation: &Isolation, launch: &Launch) -> Option<Arc<InitResult>> {
-    let key = format!("{} {}", isolation.fingerprint, describe_inputs(launch));
+fn look_up_or_run(
+    host: &Host,
+    isolation: &Isolation,
+    launch: &Launch,
+    kind: Preparation,
+) -> Option<Arc<InitResult>> {
+    let key = format!("{kind:?} {} {}", isolation.fingerprint, describe_inputs(launch));
     if let Some((_, result)) = CACHE.lock().iter().find(|(known, _)| *known == key) {
         return result.clone();
     }
-    let result = run_isolated(isolation, launch, None);
+    let result = run_isolated(isolation, launch, kind, None);
     // A cancelled run says nothing about the command, and must not change the seeds that follow.
     if host.raw_backend().is_run_cancelled() {
         return None;
@@ -81,6 +105,7 @@ fn look_up_or_run(host: &Host, isolation: &Isolation, launch: &Launch) -> Option
 fn run_isolated(
     isolation: &Isolation,
     launch: &Launch,
+    kind: Preparation,
     attachment: Option<Attachment>,
 ) -> Option<Arc<InitResult>> {
     let slot = Arc::new(Mutex::new(None));
@@ -88,7 +113,7 @@ fn run_isolated(
     let launch = launch.clone();
     let task: IsolatedTask = Box::new(move |copy| {
         Box::pin(async move {
-            let done = run(copy, launch).await;
+            let done = run(copy, launch, kind).await;
             *slot.lock() = done;
         })
     });
@@ -110,30 +135,76 @@ fn describe_inputs(launch: &Launch) -> String {
         program.cores,
         &launch.project,
         &launch.hostname,
-        launch.container.as_ref().map(|it| it.fingerprint()),
+        launch.container.as_ref().map(|it| (it.fingerprint(), it.instance.recreation_count)),
+        &launch.extra_hosts,
     );
     format!("{command:?} {versions:?} {files} {copied} {host:?}")
 }
 
-async fn run(host: Host, mut launch: Launch) -> Option<InitResult> {
+/// The output so far, with its times.
+type Lines = Arc<Mutex<Vec<(Mono, LogSource, String)>>>;
+
+async fn run(host: Host, mut launch: Launch, kind: Preparation) -> Option<InitResult> {
     let scratch = vfs::scratch_disk(&host, &launch).ok()?;
     launch.scratch_disk = Some(scratch.clone());
     let contacts = ServerContacts::default();
     launch.record_contacts(&contacts);
     let has_read_identity = launch.has_read_identity.clone();
-    let lines = Arc::new(Mutex::new(Vec::new()));
+    let lines = Lines::default();
     let printed = lines.clone();
+    let clock = host.clock();
     let listener = Arc::new(move |line: OutputLine<'_>| {
         let source = if line.is_stdout { LogSource::Stdout } else { LogSource::Stderr };
         let text = Some(line.text.to_string()).filter(|text| !text.is_empty());
-        printed.lock().extend(text.map(|it| (source, it)));
+        printed.lock().extend(text.map(|it| (clock.now(), source, it)));
         false
     });
     let started_at = host.now();
+    let bytes_before = scratch.borrow().used_bytes();
+    let stop_signal = launch.shutdown.signal;
+    let started_up_at =
+        (kind != Preparation::Init).then(|| stop_once_started_up(&mut launch, &lines, started_at));
     let exit = supervise(host.clone(), launch, Some(listener)).await.ok()?;
-    let lines = std::mem::take(&mut *lines.lock());
+    let ended_at = match started_up_at {
+        Some(time) => (*time.lock())?,
+        None => host.now(),
+    };
+    let duration = ended_at.since(started_at);
+    let is_complete = match kind {
+        Preparation::Init => exit.status == WaitStatus::Exited(0),
+        Preparation::FirstStart(limit) => {
+            let killed = WaitStatus::Killed(stop_signal);
+            [0, killed.shell_code()].contains(&exit.status.shell_code())
+                && duration <= limit
+                && scratch.borrow().used_bytes() >= bytes_before + FIRST_START_BYTES_MIN
+        }
+    };
+    let lines = std::mem::take(&mut *lines.lock()).into_iter().filter(|(at, ..)| *at <= ended_at);
+    let lines = lines.map(|(_, source, text)| (source, text)).collect();
     let tree = scratch.borrow().tree().clone();
-    let result = InitResult { tree, duration: host.now().since(started_at), lines };
     let suits_all_seeds = contacts.is_empty() && !has_read_identity.load(Ordering::Relaxed);
-    (exit.status == WaitStatus::Exited(0) && suits_all_seeds).then_some(result)
+    (is_complete && suits_all_seeds).then_some(InitResult { tree, duration, lines })
+}
+
+/// Makes the server stop when its start is over. The result then holds the time of its last sign of that.
+fn stop_once_started_up(
+    launch: &mut Launch,
+    lines: &Lines,
+    started_at: Mono,
+) -> Arc<Mutex<Option<Mono>>> {
+    let result = Arc::new(Mutex::new(None));
+    let started_up_at = result.clone();
+    let lines = lines.clone();
+    let reachable_since = Mutex::new(None);
+    launch.companions.probe = None;
+    launch.stop_condition = Some(Arc::new(move |machine: &Machine| {
+        let now = machine.host.now();
+        let mut since = reachable_since.lock();
+        *since = machine.network.is_reachable().then(|| since.unwrap_or(now));
+        let last_sign =
+            since.map(|since| lines.lock().last().map_or(since, |(at, ..)| since.max(*at)));
+        *started_up_at.lock() = last_sign.filter(|at| now.since(*at) >= SILENCE_MIN);
+        started_up_at.lock().is_some() || now.since(started_at) >= FIRST_START_MAX
+    }));
+    result
 }

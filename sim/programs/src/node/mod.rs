@@ -3,9 +3,11 @@
 
 mod commands;
 mod entrypoint;
+mod health;
 mod init_cache;
 mod output;
 mod settings;
+mod versions;
 
 use std::io;
 use std::sync::Arc;
@@ -13,9 +15,10 @@ use std::time::Duration;
 
 use filesystem::device::Device;
 use host::internal::ProgramExit;
-use host::internal::services::RestartPolicy;
+use host::internal::services::{Deployment, RestartPolicy};
 use host::{Host, Members, Mutex, NoteKind};
 
+pub use health::HealthSettings;
 pub use settings::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
     initial_file_contents, validate_node_settings,
@@ -25,6 +28,7 @@ use crate::abi::{Signal, WaitStatus};
 use crate::boot::{Exit, supervise};
 use crate::controller::Controller;
 use crate::{Launch, OutputLine, ProgramEvent, vfs};
+use init_cache::Preparation;
 use output::OutputWatcher;
 
 /// The [`Program::run`] of `init` and `pre_start`, which gives each separate random streams.
@@ -64,8 +68,15 @@ async fn boot(
     members: Members,
     controller: Option<Arc<dyn Controller>>,
 ) -> io::Result<()> {
-    let NodeSettings { project, service, roles, .. } = &settings;
-    let node = Node { host: &host, members: &members, settings: &settings };
+    let deployment = host.raw_backend().supervision().map(|it| it.deployment()).unwrap_or_default();
+    let settings =
+        settings.previous_version().filter(|_| !deployment.is_upgraded).unwrap_or(settings);
+    let NodeSettings { project, service, roles, supervision, .. } = &settings;
+    if !supervision.not_modelled.0.is_empty() && host.raw_backend().is_first_boot() {
+        let text = format!("these compose keys are not modelled: {}", supervision.not_modelled.0);
+        host.note(NoteKind::Unchecked, &text);
+    }
+    let node = Node { host: &host, members: &members, settings: &settings, deployment };
     let new_disk = host.service::<Box<dyn Device>>().filter(|disk| disk.mount().is_none());
     if let Some(disk) = &new_disk
         && !service.init.0.is_empty()
@@ -77,6 +88,9 @@ async fn boot(
         return Ok(());
     }
     let mut launch = node.report_error(node.server_launch())?;
+    if let Some(disk) = &new_disk {
+        node.share_first_start(disk.as_ref(), &launch).await;
+    }
     controller.into_iter().for_each(|controller| launch.set_controller(controller));
     let watcher = OutputWatcher::start(&host, roles, &service.ready);
     let started_at = host.now();
@@ -95,6 +109,7 @@ struct Node<'a> {
     host: &'a Host,
     members: &'a Members,
     settings: &'a NodeSettings,
+    deployment: Deployment,
 }
 
 impl Node<'_> {
@@ -107,7 +122,7 @@ impl Node<'_> {
         let line = &self.settings.service.init.0;
         let mut launch = self.report_error(self.preparation(line, INIT_RUN))?;
         let crash_model = launch.effective_crash_model();
-        if let Some(tree) = init_cache::replay(self.host, &launch).await {
+        if let Some(tree) = init_cache::replay(self.host, &launch, Preparation::Init).await {
             disk.format(tree, crash_model);
             return Ok(Exit {
                 status: WaitStatus::Exited(0),
@@ -126,6 +141,26 @@ impl Node<'_> {
             disk.format(tree, crash_model);
         }
         Ok(exit)
+    }
+
+    /// Gives a third-party server the files that its first start leaves, if those can be the same in
+    /// all seeds. `initdb` is otherwise half of what a small application costs.
+    async fn share_first_start(&self, disk: &dyn Device, launch: &Launch) {
+        let is_self_contained =
+            launch.container.as_ref().is_some_and(|it| !it.has_shared_volumes())
+                && launch.static_addresses.is_empty()
+                && disk.mount().is_none();
+        if !self.settings.supervision.third_party || !is_self_contained {
+            return;
+        }
+        // A start that its health check would not allow has to fail in the run itself.
+        let health = &self.settings.health;
+        let limit = if health.has_interval() { health.healthy_within() / 2 } else { Duration::MAX };
+        if let Some(tree) =
+            init_cache::replay(self.host, launch, Preparation::FirstStart(limit)).await
+        {
+            disk.format(tree, launch.effective_crash_model());
+        }
     }
 
     async fn run_pre_start(&self) -> io::Result<Exit> {

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use filesystem::CrashModel;
 use host::LinePattern;
+use host::internal::addresses::Networks;
 use host::internal::services::{Dependencies, RestartPolicy, ServiceSpec};
 use host::settings::{Setting, SettingField, Settings, Text};
 
 use super::entrypoint::EntrypointSettings;
+use super::health::HealthSettings;
+use super::versions::VersionSettings;
 use crate::ProjectSettings;
 use crate::launch::{ImageSettings, files, reject_shell_operators};
+use crate::net::hosts::ExtraHosts;
 
 /// The longest part of a DNS name. Source: RFC 1035.
 const LABEL_BYTES_MAX: usize = 63;
@@ -40,8 +44,8 @@ host::settings! {
         /// root (`DIR/etc/x.conf` becomes `/etc/x.conf`), or space-separated `SOURCE:/DESTINATION`
         /// pairs. Modes and links are kept, but the owner can always write.
         files: Text = "";
-        /// The program's environment variables, as space-separated `NAME=value` pairs.
-        /// Placeholders expand as in `run`.
+        /// The program's environment variables, as space-separated `NAME=value` pairs. A bare `NAME`
+        /// unsets one. Placeholders expand as in `run`.
         env: Text = "";
     }
 
@@ -88,12 +92,18 @@ host::settings! {
     #[non_exhaustive]
     pub struct SupervisionSettings {
         /// More names that resolve to the host, separated by spaces. The name of its group always
-        /// does. `{id}` and `{host}` expand.
+        /// does. `{id}` and `{host}` expand, and `{#}` is the host's number in its group.
         aliases: Text = "";
+        /// The networks that the host is on, separated by spaces. Each is `NAME`, or `NAME:` with the
+        /// host's aliases and static address there, separated by commas. Hosts without a common
+        /// network cannot resolve or reach each other. A host without any is on all.
+        networks: Networks = "";
+        /// More lines of `/etc/hosts`, as space-separated `NAME=ADDRESS` pairs.
+        extra_hosts: ExtraHosts = "";
         /// What `gethostname` returns, instead of `n1`. It is also an alias.
         hostname: Text = "";
         /// The groups that the host waits for before it starts, separated by spaces: `GROUP` (until
-        /// it is ready), `GROUP:started`, or `GROUP:completed` (until it has exited with 0).
+        /// it is ready), `GROUP:healthy` (the same, unless it is unhealthy first), `GROUP:started`, or `GROUP:completed` (until it has exited with 0).
         depends_on: Dependencies = "";
         /// Whether the program is restarted after an exit: `no`, `on-failure`, `on-failure:COUNT` or
         /// `always`. A crash or a panic still fails the run, and so does a lasting crash loop.
@@ -101,6 +111,13 @@ host::settings! {
         /// Whether the host is exempt from the final fault, and from faults that do not name it. Use
         /// it for a mock of an external service.
         fault_free: bool = "off";
+        /// Whether the host runs software that you only depend on. The search does not aim at its
+        /// files, a failure inside it is pointed out, and the seeds share an image's first start.
+        third_party: bool = "off";
+        /// Whether the host's disk loses nothing in a power loss.
+        battery_backed: bool = "off";
+        /// The keys of the compose file that have no effect here. The verdict names them.
+        not_modelled: Text = "";
     }
 
     /// The lines of output by which a program reports its role. In each pattern, a group named
@@ -197,6 +214,8 @@ pub struct NodeSettings {
     pub(crate) supervision: SupervisionSettings,
     pub(crate) image: ImageSettings,
     pub(crate) entrypoint: EntrypointSettings,
+    pub(crate) health: HealthSettings,
+    pub(crate) versions: VersionSettings,
     /// Whether `folder` was set, so that it replaces the image's working directory.
     pub(crate) has_folder: bool,
 }
@@ -206,15 +225,27 @@ impl NodeSettings {
     #[doc(hidden)]
     pub fn service_spec(&self) -> ServiceSpec {
         let supervision = &self.supervision;
+        let has_probe = matches!(self.service.ready, Readiness::Command(_));
+        let has_timing = has_probe && self.health.has_interval();
+        let if_timed = |time| if has_timing { time } else { Duration::ZERO };
         ServiceSpec {
+            networks: supervision.networks.clone(),
+            shared_volumes: self.image.shared_volumes(),
+            is_third_party: supervision.third_party,
+            is_battery_backed: supervision.battery_backed,
+            reports_readiness: !matches!(
+                self.service.ready,
+                Readiness::Unreported | Readiness::SetupComplete
+            ),
+            healthy_within: if_timed(self.health.healthy_within()),
+            probe_delay_max: if_timed(self.health.ready_interval + self.service.ready_timeout),
             aliases: supervision.names().map(String::from).collect(),
             restart: supervision.restart,
             dependencies: supervision.depends_on.clone(),
             start_within: self.service.ready_within,
             is_fault_free: supervision.fault_free,
             has_image: self.image.has_image(),
-            has_health_check: self.image.has_image()
-                && matches!(self.service.ready, Readiness::Command(_)),
+            has_health_check: self.image.has_image() && has_probe,
         }
     }
 }
@@ -227,7 +258,7 @@ impl SupervisionSettings {
 
     fn validate(&self) -> Result<(), String> {
         let is_valid = |name: &&str| {
-            let name = name.replace("{id}", "1").replace("{host}", "n1");
+            let name = name.replace("{id}", "1").replace("{#}", "1").replace("{host}", "n1");
             name.split('.').all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
         };
@@ -250,9 +281,11 @@ impl Settings for NodeSettings {
             ProjectSettings::fields(),
             FileSystemSettings::fields(),
             ServiceSettings::fields(),
+            HealthSettings::fields(),
             SupervisionSettings::fields(),
             ImageSettings::fields(),
             EntrypointSettings::fields(),
+            VersionSettings::fields(),
             RoleSettings::fields(),
         ]
         .concat()
@@ -274,6 +307,8 @@ impl Settings for NodeSettings {
             .or_else(|| set_if_known(&mut self.file_system, name, text))
             .or_else(|| set_if_known(&mut self.service, name, text))
             .or_else(|| set_if_known(&mut self.supervision, name, text))
+            .or_else(|| set_if_known(&mut self.health, name, text))
+            .or_else(|| set_if_known(&mut self.versions, name, text))
             .unwrap_or_else(|| self.roles.set(name, text))
     }
 
@@ -286,6 +321,8 @@ impl Settings for NodeSettings {
             .or_else(|| self.supervision.get(name))
             .or_else(|| self.image.get(name))
             .or_else(|| self.entrypoint.get(name))
+            .or_else(|| self.health.get(name))
+            .or_else(|| self.versions.get(name))
             .or_else(|| self.roles.get(name))
     }
 }
@@ -306,6 +343,18 @@ pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
         return Err("`journal = \"posix\"` contradicts `crash_model`; remove `journal`".into());
     }
     validate_commands(settings)?;
+    // Settings are also checked one at a time, and then there may be no command yet.
+    if let Some(previous) = settings.previous_version()
+        && (!config.run.0.is_empty() || settings.image.has_image())
+    {
+        if previous.image.has_image() != settings.image.has_image() {
+            return Err("`previous_image` needs `image`".into());
+        }
+        validate_commands(&previous).map_err(|why| format!("the previous version: {why}"))?;
+    }
+    if !service.init.0.is_empty() && !settings.image.shared_volumes().is_empty() {
+        return Err("`init` needs a disk of its own, and a shared volume has none; run the command in a group that this one `depends_on`".into());
+    }
     if !config.run.0.is_empty() || settings.image.has_image() {
         files::mappings("files", &config.files.0, &project.directory()?)?;
         files::read_templates(&service.templates.0, &project.directory()?)?;

@@ -97,8 +97,12 @@ impl Credentials {
         gid == self.group.file_system || self.supplementary_groups.contains(&gid)
     }
 
+    pub fn owns(&self, file: &Attributes) -> bool {
+        file.uid == self.user.file_system || file.uid == crate::vfs::ANY_OWNER
+    }
+
     pub fn require_ownership(&self, file: &Attributes) -> SysResult {
-        if file.uid == self.user.file_system { Ok(()) } else { self.require(Capability::Fowner) }
+        if self.owns(file) { Ok(()) } else { self.require(Capability::Fowner) }
     }
 
     /// Source: path_resolution(7), "Permissions".
@@ -110,7 +114,7 @@ impl Credentials {
     ) -> SysResult {
         let allowed = if self.has(Capability::DacOverride) {
             if is_directory || file.permissions & 0o111 != 0 { 0o7 } else { 0o6 }
-        } else if file.uid == self.user.file_system {
+        } else if self.owns(file) {
             file.permissions >> 6
         } else if self.is_in_group(file.gid) {
             file.permissions >> 3

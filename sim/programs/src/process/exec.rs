@@ -37,6 +37,7 @@ const COPY_PATH_BYTES: usize = 40;
 pub fn execute(ctx: &Context, path: &Path, args: Vec<Vec<u8>>, env: Vec<Vec<u8>>) -> SysResult {
     let mut image = Image { path: path.display().to_string(), args, env, ..Image::default() };
     let (place, file) = resolve_executable(ctx, path, &mut image)?;
+    crate::stop_faults::on_exec(ctx, &place, &image.args)?;
     let executable = loader::prepare(ctx, &place, file)?;
     image.real_executable = match &place.entry {
         Entry::Real(file) => file.real_path.clone(),
@@ -130,6 +131,7 @@ fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResul
 pub(super) fn open_executable(ctx: &Context, place: &Place, copy_name: &str) -> SysResult<File> {
     place.check_access(&ctx.credentials(), AccessMode::X_OK)?;
     match &place.entry {
+        _ if ctx.machine.vfs.forbids_exec(&place.path) => Err(Errno::EACCES),
         Entry::Real(file) if file.is_executable_file() => Ok(file.open()?),
         Entry::Mounted(handle) => {
             let writes = |file: &OpenFile| {

@@ -80,7 +80,7 @@ fn set_owner(ctx: &Context, place: &Place, owner: i32, group: i32) -> SysResult 
     let user = ctx.credentials();
     let [uid, gid] = [owner, group].map(|id| (id != -1).then_some(id as u32));
     let old = place.attributes();
-    let is_owner = old.is_none_or(|old| old.uid == user.user.file_system);
+    let is_owner = old.is_none_or(|old| user.owns(&old));
     let is_own_group = |gid| user.is_in_group(gid) || old.is_some_and(|old| old.gid == gid);
     if uid.is_some_and(|uid| !is_owner || uid != user.user.file_system)
         || gid.is_some_and(|gid| !is_owner || !is_own_group(gid))

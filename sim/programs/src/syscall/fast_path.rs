@@ -125,7 +125,7 @@ pub fn prepare(ctx: &Context) {
         data.idle_epoll_fd = idle_epoll(ctx).map_or(NONE, |fd| fd.0 as u64);
         let waiter_count = machine.futexes.list_private_waiters(space.id, &mut data.futex_waiters);
         // The caller of a wake can be found only while the thread is stopped in it.
-        let waiter_count = waiter_count.filter(|_| !machine.vfs.disk.wants_caller_soon(ctx));
+        let waiter_count = waiter_count.filter(|_| !machine.vfs.disk.wants_caller_soon());
         data.futex_waiter_count = waiter_count.map_or(NONE, |count| count as u64);
         prepare_sockets(ctx, data);
     });

@@ -69,7 +69,10 @@ fn report_conflict(ctx: &Context, request: &Lock, pointer: Ptr<Flock>) -> SysRes
     memory.write(field!(pointer, Flock.l_whence), libc::SEEK_SET as i16)?;
     memory.write(field!(pointer, Flock.l_start), range.start as i64)?;
     memory.write(field!(pointer, Flock.l_len), len as i64)?;
-    memory.write(field!(pointer, Flock.l_pid), owner.pid().map_or(-1, |pid| pid as i32))
+    // A process of another container has no pid here.
+    let is_visible = |process: &_| ctx.machine.processes().iter().any(|it| Rc::ptr_eq(it, process));
+    let pid = owner.process().map_or(-1, |it| if is_visible(&it) { it.pid as i32 } else { 0 });
+    memory.write(field!(pointer, Flock.l_pid), pid)
 }
 
 async fn acquire(ctx: &Context, request: &Lock, blocking: Blocking) -> SysResult {

@@ -59,6 +59,10 @@ pub async fn mmap(
     if !access.is_readable() || stores_to_file && !access.is_writable() {
         return Err(Errno::EACCES);
     }
+    let path = file.location().and_then(|it| it.path()).filter(|_| is_code);
+    if path.is_some_and(|path| ctx.machine.vfs.forbids_exec(&path)) {
+        return Err(Errno::EPERM);
+    }
     let is_private_code = is_code && !flags.contains(MapFlags::MAP_SHARED);
     let (address, scan) = match &file.kind {
         FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => {

@@ -114,11 +114,12 @@ fn write_statfs(ctx: &Context, place: &Place, buf: Out<structs::statfs>) -> SysR
     }
     let files = mount.files();
     let free_blocks = (files.free_bytes() / PAGE_BYTES) as i64;
+    let metadata_blocks = if mount.id == disk.id { METADATA_BLOCKS } else { 0 };
     let statistics = structs::statfs {
         f_type: if mount.id == disk.id { libc::EXT4_SUPER_MAGIC } else { libc::TMPFS_MAGIC },
         f_bsize: PAGE_BYTES as i64,
         f_frsize: PAGE_BYTES as i64,
-        f_blocks: (files.capacity_bytes() / PAGE_BYTES) as i64 + METADATA_BLOCKS,
+        f_blocks: (files.capacity_bytes() / PAGE_BYTES) as i64 + metadata_blocks,
         f_bfree: free_blocks,
         f_bavail: free_blocks,
         f_files: INODE_COUNT,

@@ -19,7 +19,7 @@ pub fn disk_tree(launch: &Launch, now: Timestamp) -> io::Result<Tree> {
         return Ok(tree.clone());
     }
     if let Some(container) = &launch.container {
-        return image_root::tree(container, launch, Path::new("/"), now);
+        return image_root::root_tree(container, launch, now);
     }
     let mut tree = Tree::new(now);
     let working_directory = launch.to_simulated(&launch.program.folder);

@@ -1,15 +1,15 @@
-//! File locks between the processes of a host. A process's locks are released when it closes any
+//! File locks between the processes on a kernel. A process's locks are released when it closes any
 //! descriptor of the file, or exits. Locks on an open file description (`F_OFD_SETLK`, `flock`) are
 //! released when that description is closed. Source: fcntl(2), flock(2).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::rc::{Rc, Weak};
 
 use super::real::inode_number;
 use super::{GENERATED_DEVICE, NodeId, REAL_DEVICE, ReadOnlyFile};
-use crate::abi::{Errno, OpenFlags, Pid, SysResult};
+use crate::abi::{Errno, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
 use crate::process::Process;
@@ -43,8 +43,8 @@ impl Owner {
         }
     }
 
-    pub fn pid(&self) -> Option<Pid> {
-        if let Owner::Process(process) = self { Some(process.upgrade()?.pid) } else { None }
+    pub fn process(&self) -> Option<Rc<Process>> {
+        if let Owner::Process(process) = self { process.upgrade() } else { None }
     }
 }
 
@@ -86,44 +86,69 @@ impl Lock {
     }
 }
 
-fn id_of_path(path: &str) -> NodeId {
-    (REAL_DEVICE, inode_number(path))
-}
-
+/// The locks on a kernel.
 #[derive(Default)]
-pub struct Locks {
+pub struct LockTable {
     held: RefCell<Vec<Lock>>,
     waiting: RefCell<Vec<Weak<Lock>>>,
-    /// The real file of each copy on the simulated disk. To a program, they are one file.
-    originals: RefCell<BTreeMap<NodeId, NodeId>>,
     /// Notified when a lock may have been released.
     pub changes: Rc<WaitQueue>,
 }
 
+/// The locks, as one machine sees them.
+pub struct Locks {
+    table: Rc<LockTable>,
+    /// Sets the ids of this machine's files that are on no mount apart from those of other machines.
+    namespace: u64,
+    /// The real file of each copy on the simulated disk. To a program, they are one file.
+    originals: RefCell<BTreeMap<NodeId, NodeId>>,
+}
+
+impl Deref for Locks {
+    type Target = LockTable;
+
+    fn deref(&self) -> &LockTable {
+        &self.table
+    }
+}
+
 impl Locks {
+    /// No other machine on the kernel has the device number `unique_device`.
+    pub(super) fn new(table: Rc<LockTable>, unique_device: u64) -> Locks {
+        Locks { table, namespace: unique_device << 32, originals: RefCell::default() }
+    }
+
+    fn id_of_path(&self, path: &str) -> NodeId {
+        (self.namespace | REAL_DEVICE, inode_number(path))
+    }
+
     /// Identifies the file of a lock. `None` for an anonymous file that has no inode number yet.
     fn id_of(&self, file: &OpenFile) -> Option<NodeId> {
         if let Some(id) = file.node_id() {
             return Some(self.originals.borrow().get(&id).copied().unwrap_or(id));
         }
         Some(match &file.kind {
-            FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => id_of_path(&real.path),
+            FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => match &real.lower {
+                Some(lower) => (lower.mount.id, lower.number),
+                None => self.id_of_path(&real.path),
+            },
             FileKind::Directory(directory) => {
-                id_of_path(&directory.location.first_path.to_string_lossy())
+                self.id_of_path(&directory.location.first_path.to_string_lossy())
             }
-            FileKind::Device(device) => id_of_path(device.path()),
-            _ => (GENERATED_DEVICE, *file.anonymous_inode_number().get()?),
+            FileKind::Device(device) => self.id_of_path(device.path()),
+            _ => (self.namespace | GENERATED_DEVICE, *file.anonymous_inode_number().get()?),
         })
     }
 
     pub fn id_to_lock(&self, ctx: &Context, file: &OpenFile) -> NodeId {
-        self.id_of(file)
-            .unwrap_or_else(|| (GENERATED_DEVICE, ctx.machine.vfs.anonymous_inode_number(file)))
+        self.id_of(file).unwrap_or_else(|| {
+            (self.namespace | GENERATED_DEVICE, ctx.machine.vfs.anonymous_inode_number(file))
+        })
     }
 
     /// Records that `copy` now stands for the real file at `path`.
     pub(super) fn on_copy_up(&self, path: &str, copy: NodeId) {
-        self.originals.borrow_mut().insert(copy, id_of_path(path));
+        self.originals.borrow_mut().insert(copy, self.id_of_path(path));
     }
 
     /// The first lock that keeps `request` from being granted.
@@ -145,14 +170,15 @@ impl Locks {
     pub fn would_deadlock(&self, request: &Lock) -> bool {
         let waiting = self.waiting.borrow();
         let next = |blocker: &Lock| {
-            blocker.owner.pid()?;
+            blocker.owner.process()?;
             let awaited =
                 waiting.iter().filter_map(Weak::upgrade).find(|it| it.owner.is(&blocker.owner))?;
             self.conflict(&awaited)
         };
         let mut blockers =
             std::iter::successors(self.conflict(request), next).take(DEADLOCK_STEPS_MAX);
-        request.owner.pid().is_some() && blockers.any(|blocker| blocker.owner.is(&request.owner))
+        request.owner.process().is_some()
+            && blockers.any(|blocker| blocker.owner.is(&request.owner))
     }
 
     /// Takes, converts or releases a lock. Fails with `EAGAIN` if another owner blocks it.

@@ -4,7 +4,7 @@ use filesystem::{Attributes, FileType, Timestamp};
 
 use super::path::{Entry, Place};
 use super::real::{RealFile, inode_number};
-use super::{GENERATED_DEVICE, Node, REAL_DEVICE, RealKind};
+use super::{ANY_OWNER, GENERATED_DEVICE, Node, REAL_DEVICE, RealKind};
 use crate::abi::structs::{FromUser, stat, statx, statx_timestamp};
 use crate::abi::{Errno, PAGE_BYTES, SysResult, USER_ID};
 use crate::context::Context;
@@ -99,10 +99,21 @@ impl Metadata {
         })
     }
 
+    /// Replaces [`ANY_OWNER`] with the container's user.
+    fn seen_by(mut self, ctx: &Context) -> Metadata {
+        if let Some(container) = &ctx.machine.vfs.container {
+            let Attributes { uid, gid, .. } = &mut self.attributes;
+            for (id, own) in [(uid, container.user.user.real), (gid, container.user.group.real)] {
+                *id = if *id == ANY_OWNER { own } else { *id };
+            }
+        }
+        self
+    }
+
     pub fn of(ctx: &Context, place: &Place) -> SysResult<Metadata> {
         let (mode, size) = match &place.entry {
-            Entry::Mounted(handle) => return Ok(Metadata::of_node(&handle.node)),
-            Entry::Real(file) => return Ok(Metadata::of_real(file)),
+            Entry::Mounted(handle) => return Ok(Metadata::of_node(&handle.node).seen_by(ctx)),
+            Entry::Real(file) => return Ok(Metadata::of_real(file).seen_by(ctx)),
             Entry::Missing => return Err(Errno::ENOENT),
             Entry::Generated(generate) if place.path.starts_with("/etc") => {
                 (libc::S_IFREG | 0o444, generate(ctx).len() as u64)

@@ -5,10 +5,12 @@
 //! The `filesystem` crate models the contents of a mount and their durability. This module adds
 //! paths, permissions, open files, mappings and notifications.
 
+mod container_mounts;
 mod directory;
 pub mod image_root;
 mod initial;
 pub mod inotify;
+mod kernel;
 pub mod locks;
 mod mappings;
 mod metadata;
@@ -34,7 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filesystem::device::{Device as BlockDevice, SharedFileSystem};
-use filesystem::{FileSystem, Tree};
+use filesystem::{FileSystem, ROOT, Tree};
 use host::{Host, Rng};
 
 pub use directory::{Directory, Location};
@@ -45,16 +47,20 @@ pub use mappings::{
 pub use metadata::Metadata;
 pub use mount::{Handle, Mount, Node, NodeId};
 pub use open::open;
+pub use overlay::ANY_OWNER;
 pub use read_only::{Device, ReadOnlyFile};
 pub use real::{PROJECT_MTIME, RealKind};
 pub use regular::{RegularFile, truncate};
 pub use write_errors::WriteErrors;
 
 use crate::abi::{Errno, SysResult, USER_ID};
-use crate::fd::{Fifos, OpenFile};
+use crate::fd::OpenFile;
 use crate::launch::{Container, Launch, Volume};
 use crate::machine::MEMORY_BYTES;
 use crate::variation::Installation;
+use container_mounts::ContainerStart;
+use kernel::Kernel;
+use mount::Mounter;
 
 /// Where a tmpfs is mounted.
 const TMPFS_MOUNT_POINTS: [&str; 2] = ["/dev/shm", "/run"];
@@ -65,10 +71,10 @@ const TMPFS_BYTES: u64 = MEMORY_BYTES / 2;
 const DISK_DEVICE: u64 = 1;
 const GENERATED_DEVICE: u64 = 2;
 const REAL_DEVICE: u64 = 3;
-const MEMFD_DEVICE: u64 = 4;
-const FIRST_TMPFS_DEVICE: u64 = 5;
+const FIRST_FREE_DEVICE: u64 = 4;
 
-/// The contents of the tmpfs mounts. They survive the processes, but not a power loss.
+/// The contents of the tmpfs mounts. They survive the processes, but not a power loss. A
+/// container has none here, because it gets new ones at each start.
 #[derive(Clone)]
 pub struct TmpfsContents(Vec<(PathBuf, SharedFileSystem)>);
 
@@ -76,41 +82,42 @@ impl TmpfsContents {
     /// Empty, apart from the initial files that belong there.
     pub fn new(host: &Host, launch: &Launch) -> io::Result<TmpfsContents> {
         let now = mount::now(&host.clock());
-        if let Some(container) = &launch.container {
-            let new = |point: &Path| {
-                Ok((point.into(), in_memory(image_root::tree(container, launch, point, now)?)))
-            };
-            return container.tmpfs_points().map(new).collect::<io::Result<_>>().map(TmpfsContents);
-        }
         let new = |point: &str| {
-            Ok((point.into(), in_memory(initial::tmpfs_tree(launch, Path::new(point), now)?)))
+            Ok((
+                point.into(),
+                in_memory(initial::tmpfs_tree(launch, Path::new(point), now)?, TMPFS_BYTES),
+            ))
         };
-        TMPFS_MOUNT_POINTS.into_iter().map(new).collect::<io::Result<_>>().map(TmpfsContents)
+        let points = TMPFS_MOUNT_POINTS.into_iter().filter(|_| launch.container.is_none());
+        points.map(new).collect::<io::Result<_>>().map(TmpfsContents)
     }
 }
 
 /// A file system in memory with the files of a new disk.
 pub fn scratch_disk(host: &Host, launch: &Launch) -> io::Result<SharedFileSystem> {
-    Ok(in_memory(disk_tree(launch, mount::now(&host.clock()))?))
+    Ok(in_memory(disk_tree(launch, mount::now(&host.clock()))?, TMPFS_BYTES))
 }
 
-fn in_memory(tree: Tree) -> SharedFileSystem {
-    SharedFileSystem::new(FileSystem::in_memory(tree, TMPFS_BYTES))
+fn in_memory(tree: Tree, capacity_bytes: u64) -> SharedFileSystem {
+    SharedFileSystem::new(FileSystem::in_memory(tree, capacity_bytes))
 }
 
 /// The file systems of a host, and the kernel's state for their files.
 pub struct Vfs {
     pub disk: Rc<Mount>,
-    tmpfs_mounts: Vec<Rc<Mount>>,
+    /// Each tmpfs and shared volume, and the volumes inside those.
+    other_mounts: Vec<Rc<Mount>>,
     /// Holds the files of `memfd_create`. No path leads to it.
     pub memfd_mount: Rc<Mount>,
     pub real: real::RealFiles,
     pub container: Option<Arc<Container>>,
     /// The files such as `/etc/hosts` that a container has written. It gets new ones at each start.
     written_runtime_files: RefCell<BTreeMap<PathBuf, Handle>>,
-    pub mappings: mappings::Mappings,
+    pub kernel: Rc<Kernel>,
+    pub mappings: Rc<mappings::Mappings>,
+    /// Whether a task of this machine collects the stores to mappings.
+    is_collector_running: Cell<bool>,
     pub locks: locks::Locks,
-    pub fifos: Fifos,
     pub seals: seals::Seals,
     pub shm: shm::Segments,
     /// The directories of packages that have been added in this boot. See `path`.
@@ -137,12 +144,14 @@ impl Vfs {
         let now = mount::now(&host.clock());
         let device = host.service::<Box<dyn BlockDevice>>();
         let device = device.filter(|_| launch.scratch_disk.is_none() && !launch.has_fresh_files);
+        let is_shared = launch.container.as_ref().is_some_and(|it| it.has_shared_volumes());
+        let new_tree = || if is_shared { Ok(Tree::new(now)) } else { disk_tree(launch, now) };
         let disk = match &device {
             _ if let Some(files) = &launch.scratch_disk => files.clone(),
             Some(device) if let Some(files) = device.mount() => files,
-            Some(device) => device.format(disk_tree(launch, now)?, launch.effective_crash_model()),
+            Some(device) => device.format(new_tree()?, launch.effective_crash_model()),
             // Without a simulated disk, as on a real host, the files last as long as the program.
-            None => in_memory(disk_tree(launch, now)?),
+            None => in_memory(new_tree()?, TMPFS_BYTES),
         };
         let is_crash_test = launch.disk_image.is_some();
         // A crash test and `init` pass on only their trees, which do not have the reused numbers.
@@ -152,22 +161,30 @@ impl Vfs {
         // A crash test has one seed, and its commands take almost no time.
         let is_coarse = installation.has_coarse_file_times && !is_crash_test;
         let resolution = if is_coarse { installation.tick } else { Duration::from_nanos(1) };
-        let mount =
-            |point: &str, id, files, device| Mount::new(host, point, id, files, device, resolution);
-        let tmpfs_mounts = tmpfs.0.iter().zip(FIRST_TMPFS_DEVICE..);
-        let tmpfs_mounts = tmpfs_mounts
-            .map(|((point, files), id)| mount(&point.to_string_lossy(), id, files.clone(), None))
-            .collect();
+        let kernel = if is_shared { Kernel::shared(disk) } else { Kernel::new(disk) };
+        let mounter = Mounter { host, device: device.map(Rc::from), time_resolution: resolution };
+        let memfd = kernel.tmpfs(None, || Ok(in_memory(Tree::new(now), TMPFS_BYTES)))?;
+        let (disk, other_mounts) = if let Some(container) = &launch.container {
+            ContainerStart { host, launch, container, kernel: &kernel, mounter: &mounter, now }
+                .mount()?
+        } else {
+            let mount = |(point, files): &(PathBuf, SharedFileSystem)| {
+                Ok(mounter.in_memory(point, &kernel.tmpfs(None, || Ok(files.clone()))?, ROOT))
+            };
+            let others = tmpfs.0.iter().map(mount).collect::<io::Result<_>>()?;
+            (mounter.on_disk("/".as_ref(), &kernel.disk, ROOT), others)
+        };
         Ok(Vfs {
-            disk: mount("/", DISK_DEVICE, disk, device),
-            tmpfs_mounts,
-            memfd_mount: mount("/", MEMFD_DEVICE, in_memory(Tree::new(now)), None),
+            disk,
+            other_mounts,
+            memfd_mount: mounter.in_memory("/".as_ref(), &memfd, ROOT),
             real: real::RealFiles::new(launch.project.clone(), launch.program.shown.clone()),
             container: launch.container.clone(),
             written_runtime_files: RefCell::default(),
-            mappings: mappings::Mappings::default(),
-            locks: locks::Locks::default(),
-            fifos: Fifos::default(),
+            mappings: kernel.mappings.clone(),
+            is_collector_running: Cell::new(false),
+            locks: locks::Locks::new(kernel.locks.clone(), memfd.id),
+            kernel,
             seals: seals::Seals::default(),
             shm: shm::Segments::default(),
             adopted_directories: RefCell::default(),
@@ -204,8 +221,17 @@ impl Vfs {
         }
     }
 
-    /// The tmpfs that is mounted at `path`.
-    fn tmpfs_at(&self, path: &Path) -> Option<&Rc<Mount>> {
-        self.tmpfs_mounts.iter().find(|mount| mount.point.as_os_str() == path.as_os_str())
+    /// Whether programs at the resolved `path` must not run.
+    pub fn forbids_exec(&self, path: &Path) -> bool {
+        self.volume_of(path).is_some_and(|it| it.options.forbids_exec)
+    }
+
+    fn mount_at(&self, path: &Path) -> Option<&Rc<Mount>> {
+        self.other_mounts.iter().find(|mount| mount.point.as_os_str() == path.as_os_str())
+    }
+
+    /// `node`, which another container may have opened, with the access to the disk of this one.
+    fn with_own_device(&self, node: &Node) -> Node {
+        if node.mount.id == self.disk.id { self.disk.node(node.number) } else { node.clone() }
     }
 }

@@ -23,47 +23,95 @@ pub(super) fn now(clock: &Clock) -> Timestamp {
     Duration::from_nanos(clock.wall().0).into()
 }
 
-/// A file system, for one boot.
-pub struct Mount {
-    pub point: PathBuf,
+/// A file system, with the state that all of its mounts have in common.
+pub struct Superblock {
     /// `st_dev`.
     pub id: u64,
-    files: SharedFileSystem,
-    /// `None` for a tmpfs.
-    pub device: Option<Box<dyn Device>>,
-    pub watches: Watches,
+    pub(super) files: SharedFileSystem,
+    watches: Rc<Watches>,
     /// The names by which files are open.
     open_names: RefCell<BTreeMap<Dentry, Weak<OpenName>>>,
+}
+
+impl Superblock {
+    pub(super) fn new(id: u64, files: SharedFileSystem) -> Rc<Superblock> {
+        Rc::new(Superblock { id, files, watches: Rc::default(), open_names: RefCell::default() })
+    }
+}
+
+/// A file system or a part of one, as one boot of one host has mounted it.
+pub struct Mount {
+    pub point: PathBuf,
+    /// That of the superblock.
+    pub id: u64,
+    superblock: Rc<Superblock>,
+    /// The inode at `point`.
+    root: InodeNumber,
+    /// `None` for a tmpfs.
+    pub device: Option<Rc<dyn Device>>,
+    /// Those of the superblock.
+    pub watches: Rc<Watches>,
     clock: Clock,
     time_resolution: Duration,
-    probe: Option<Arc<Probe>>,
+    /// With the name by which it knows the disk.
+    probe: Option<(Arc<Probe>, String)>,
+}
+
+/// Creates the mounts of one boot.
+pub(super) struct Mounter<'a> {
+    pub host: &'a Host,
+    pub device: Option<Rc<dyn Device>>,
+    pub time_resolution: Duration,
+}
+
+impl Mounter<'_> {
+    pub fn on_disk(&self, point: &Path, disk: &Rc<Superblock>, root: InodeNumber) -> Rc<Mount> {
+        let host = self.host;
+        let probe = host.attachment().filter(|_| self.device.is_some()).map(|probe| {
+            let owner = host.raw_backend().supervision().and_then(|it| it.shared_disk_owner());
+            (probe, owner.unwrap_or_else(|| host.name().into()))
+        });
+        let mut mount = self.mount(point, disk, root);
+        mount.device.clone_from(&self.device);
+        mount.probe = probe;
+        Rc::new(mount)
+    }
+
+    pub fn in_memory(&self, point: &Path, tmpfs: &Rc<Superblock>, root: InodeNumber) -> Rc<Mount> {
+        Rc::new(self.mount(point, tmpfs, root))
+    }
+
+    fn mount(&self, point: &Path, superblock: &Rc<Superblock>, root: InodeNumber) -> Mount {
+        // Another container may delete the directory.
+        if root != ROOT {
+            superblock.files.borrow().acquire(root);
+        }
+        Mount {
+            point: point.into(),
+            id: superblock.id,
+            superblock: superblock.clone(),
+            root,
+            device: None,
+            watches: superblock.watches.clone(),
+            clock: self.host.clock(),
+            time_resolution: self.time_resolution,
+            probe: None,
+        }
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        if self.root != ROOT {
+            self.files().release(self.root);
+        }
+    }
 }
 
 impl Mount {
-    pub(super) fn new(
-        host: &Host,
-        point: &str,
-        id: u64,
-        files: SharedFileSystem,
-        device: Option<Box<dyn Device>>,
-        time_resolution: Duration,
-    ) -> Rc<Mount> {
-        Rc::new(Mount {
-            point: point.into(),
-            id,
-            files,
-            probe: host.attachment().filter(|_| device.is_some()),
-            device,
-            watches: Watches::default(),
-            open_names: RefCell::default(),
-            clock: host.clock(),
-            time_resolution,
-        })
-    }
-
     /// Borrows the file system. Changes that a power loss can undo go through [`Mount::change`].
     pub fn files(&self) -> MutexGuard<'_, FileSystem> {
-        self.files.borrow()
+        self.superblock.files.borrow()
     }
 
     pub fn now(&self) -> Timestamp {
@@ -75,7 +123,7 @@ impl Mount {
     }
 
     pub fn root(self: &Rc<Self>) -> Node {
-        self.node(ROOT)
+        self.node(self.root)
     }
 
     /// Changes the file system on behalf of a thread. `change` also gets the time.
@@ -91,8 +139,7 @@ impl Mount {
             ctx.machine.has_changed_disk.update(|it| it || self.device.is_some());
             ctx.machine.network.contacts.iter().for_each(ServerContacts::on_file_change);
         }
-        let Some(probe) = &self.probe else { return result };
-        let host = ctx.machine.host.name();
+        let Some((probe, host)) = &self.probe else { return result };
         let made = first..self.files().next_operation();
         for id in probe.wanted_callers.get(host).into_iter().flat_map(|ids| ids.range(made.clone()))
         {
@@ -103,11 +150,10 @@ impl Mount {
     }
 
     /// Whether one of the next few operations has to be attributed to its caller.
-    pub fn wants_caller_soon(&self, ctx: &Context) -> bool {
+    pub fn wants_caller_soon(&self) -> bool {
         /// Other threads may come first, and one job may have several operations.
         const LOOKAHEAD: u64 = 8;
-        let wanted =
-            self.probe.as_ref().and_then(|it| it.wanted_callers.get(ctx.machine.host.name()));
+        let wanted = self.probe.as_ref().and_then(|(probe, host)| probe.wanted_callers.get(host));
         wanted.is_some_and(|ids| {
             let next = self.files().next_operation();
             ids.range(next..next + LOOKAHEAD).next().is_some()
@@ -123,14 +169,16 @@ impl Mount {
             && files.persistence().is_some_and(|pending| pending.has_pending_metadata());
         drop(files);
         if let Some(device) = self.device.as_ref().filter(|_| needs_commit) {
-            device.on_metadata_change(&self.files);
+            device.on_metadata_change(&self.superblock.files);
         }
         result
     }
 
     /// Accounts for pages that were written through a mapping.
     pub(super) fn on_mapped_write(&self, inode: InodeNumber, bytes: u64) {
-        self.device.iter().for_each(|device| device.on_mapped_write(&self.files, inode, bytes));
+        self.device
+            .iter()
+            .for_each(|device| device.on_mapped_write(&self.superblock.files, inode, bytes));
     }
 
     /// Waits until `scope` is durable. A tmpfs has nothing to do.
@@ -143,7 +191,7 @@ impl Mount {
 
     /// Makes open files follow renames, given as old and new names. `None` is for an unlink.
     pub(super) fn move_open_names(self: &Rc<Self>, moves: &[(&Dentry, Option<&Dentry>)]) {
-        let take = |from| self.open_names.borrow_mut().remove(from)?.upgrade();
+        let take = |from| self.superblock.open_names.borrow_mut().remove(from)?.upgrade();
         let moved = moves.iter().filter_map(|(from, to)| Some((take(*from)?, *to)));
         for (name, to) in moved.collect::<Vec<_>>() {
             let Some(to) = to else {
@@ -151,12 +199,12 @@ impl Mount {
                 continue;
             };
             name.dentry.replace(to.clone());
-            self.open_names.borrow_mut().insert(to.clone(), Rc::downgrade(&name));
+            self.superblock.open_names.borrow_mut().insert(to.clone(), Rc::downgrade(&name));
         }
     }
 
     fn open_name(&self, dentry: Dentry) -> Rc<OpenName> {
-        let mut names = self.open_names.borrow_mut();
+        let mut names = self.superblock.open_names.borrow_mut();
         names.get(&dentry).and_then(Weak::upgrade).unwrap_or_else(|| {
             let name = OpenName::new(dentry.clone());
             names.insert(dentry, Rc::downgrade(&name));
@@ -195,8 +243,8 @@ impl Node {
 
     /// An absolute path of the inode, if it has a name.
     pub fn path(&self) -> Option<PathBuf> {
-        let inside = self.mount.files().tree().path_of(self.number)?;
-        Some(self.mount.point.iter().chain(inside.iter().skip(1)).collect())
+        let inside = self.mount.files().tree().path_below(self.mount.root, self.number)?;
+        Some(self.mount.point.iter().chain(&inside).collect())
     }
 
     /// Fails with `EACCES` unless the permissions allow `access`.
@@ -272,7 +320,7 @@ impl Handle {
 
     /// The current path, unless it has been removed.
     pub fn path(&self) -> Option<PathBuf> {
-        if self.node.number == ROOT {
+        if self.node.number == self.node.mount.root {
             return Some(self.node.mount.point.clone());
         }
         let Dentry { directory, name } = self.dentry()?;
@@ -302,12 +350,12 @@ impl Drop for Handle {
         let Node { mount, number } = &self.node;
         let last_name = self.name.take().and_then(Rc::into_inner);
         if let Some(name) = last_name.as_ref().filter(|name| !name.is_removed()) {
-            mount.open_names.borrow_mut().remove(&name.dentry.borrow());
+            mount.superblock.open_names.borrow_mut().remove(&name.dentry.borrow());
         }
         mount.files().release(*number);
         if mount.files().tree().get(*number).is_none() {
             mount.watches.on_deleted(*number);
-            mount.device.iter().for_each(|device| device.on_file_freed(&mount.files));
+            mount.device.iter().for_each(|device| device.on_file_freed(&mount.superblock.files));
         }
     }
 }

@@ -17,7 +17,10 @@ use crate::context::Context;
 pub fn copy_up(ctx: &Context, place: &Place) -> SysResult<Handle> {
     ctx.machine.vfs.check_not_read_only(&place.path)?;
     let copy = match &place.entry {
-        Entry::Real(real) if let Some(lower) = &real.lower => lower.copy_up(&real.real_path)?,
+        // The copy has the inode number by which locks know the file already.
+        Entry::Real(real) if let Some(lower) = &real.lower => {
+            return lower.copy_up(&real.real_path);
+        }
         Entry::Real(real) if real.kind == RealKind::File => install(
             ctx,
             place,

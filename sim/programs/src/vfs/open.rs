@@ -133,7 +133,7 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
             Ok(FileKind::Regular(file))
         }
         FileType::Fifo => {
-            let end = ctx.machine.vfs.fifos.open(ctx, handle.node.id(), flags).await?;
+            let end = ctx.machine.vfs.kernel.fifos.open(ctx, handle.node.id(), flags).await?;
             Ok(FileKind::Pipe(end.of_fifo(Location::of(place))))
         }
         _ => Err(Errno::ENXIO),

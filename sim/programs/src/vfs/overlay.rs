@@ -6,10 +6,12 @@
 //!
 //! Not modelled: hard links within an image. Each name becomes a file of its own, as in overlayfs.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use filesystem::{Attributes, Dentry, FileType, Inode, InodeNumber, LowerDirectory, Timestamp};
 use images::{NodeId, NodeKind};
@@ -20,7 +22,26 @@ use super::{Handle, Mount, Node, PROJECT_MTIME, RealKind};
 use crate::abi::{Errno, SysResult};
 use crate::files_read::{self, FileAccess};
 use crate::launch::files::portable_permissions;
-use crate::launch::{Container, is_omitted};
+use crate::launch::{Container, Instance, is_omitted};
+
+/// The uid and gid of the files in a shared bind mount, which each container's user takes for its own.
+/// Their real owner differs by machine. No user can have this id.
+pub const ANY_OWNER: u32 = u32::MAX;
+
+/// The container whose image has the directory.
+pub(super) fn instance_of(lower: &LowerDirectory) -> Option<Arc<Instance>> {
+    if let LowerDirectory::Image(instance, _) = lower {
+        instance.clone().downcast().ok()
+    } else {
+        None
+    }
+}
+
+pub(super) fn image_entries(lower: &LowerDirectory) -> Option<&BTreeMap<OsString, NodeId>> {
+    let LowerDirectory::Image(instance, id) = lower else { return None };
+    let kind = &instance.downcast_ref::<Instance>()?.image.node(*id).kind;
+    if let NodeKind::Directory(entries) = kind { Some(entries) } else { None }
+}
 
 /// An entry of a lower directory.
 pub(super) struct LowerEntry {
@@ -41,8 +62,8 @@ pub struct LowerFile {
 }
 
 impl LowerEntry {
-    pub fn of_image(container: &Container, id: NodeId) -> LowerEntry {
-        let node = container.image.node(id);
+    pub fn of_image(instance: &Arc<Instance>, id: NodeId) -> LowerEntry {
+        let node = instance.image.node(id);
         let time = Timestamp { seconds: node.mtime_seconds, nanos: 0 };
         let new = |file_type| Inode::new(file_type, node.permissions, time);
         let (mut inode, contents) = match &node.kind {
@@ -52,7 +73,7 @@ impl LowerEntry {
                 (new(FileType::Regular), Some((contents.clone(), *len)))
             }
         };
-        inode.set_lower(Some(LowerDirectory::Image(id)));
+        inode.set_lower(Some(LowerDirectory::Image(instance.clone(), id)));
         inode.attributes.uid = node.uid;
         inode.attributes.gid = node.gid;
         LowerEntry { inode, contents }
@@ -77,6 +98,21 @@ impl LowerEntry {
         Some(LowerEntry { inode: container.owned(inode), contents })
     }
 
+    pub fn with_owner(mut self, id: u32) -> LowerEntry {
+        self.inode.attributes.uid = id;
+        self.inode.attributes.gid = id;
+        self
+    }
+
+    /// The inode with its contents. Stored runs depend on those if the file `is_bind_mounted`.
+    pub fn load(self, is_bind_mounted: bool) -> std::io::Result<Inode> {
+        let Some((real_path, _)) = self.contents else { return Ok(self.inode) };
+        if is_bind_mounted {
+            files_read::record(&real_path, FileAccess::Read);
+        }
+        load(&real_path, self.inode.attributes)
+    }
+
     /// Finds an entry that shows through `directory`.
     pub fn find(
         container: &Container,
@@ -93,13 +129,12 @@ impl LowerEntry {
                 if purpose == Purpose::Resolution {
                     files_read::record_lookup(&path, entry.is_some());
                 }
-                entry
+                let is_shared = directory.attributes.uid == ANY_OWNER;
+                entry.map(|entry| if is_shared { entry.with_owner(ANY_OWNER) } else { entry })
             }
-            LowerDirectory::Image(id) => {
-                let NodeKind::Directory(entries) = &container.image.node(*id).kind else {
-                    return None;
-                };
-                Some(LowerEntry::of_image(container, *entries.get(name)?))
+            lower @ LowerDirectory::Image(..) => {
+                let id = *image_entries(lower)?.get(name)?;
+                Some(LowerEntry::of_image(&instance_of(lower)?, id))
             }
         }
     }
@@ -143,9 +178,7 @@ pub(super) fn names(container: &Container, directory: &Inode) -> Vec<OsString> {
             let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
             entries.map(|it| it.file_name()).collect()
         }
-        Some(LowerDirectory::Image(id))
-            if let NodeKind::Directory(entries) = &container.image.node(*id).kind =>
-        {
+        Some(lower) if let Some(entries) = image_entries(lower) => {
             entries.keys().cloned().collect()
         }
         _ => Vec::new(),
@@ -155,7 +188,7 @@ pub(super) fn names(container: &Container, directory: &Inode) -> Vec<OsString> {
 }
 
 /// Reads a real file into an inode.
-pub(super) fn load(real_path: &Path, attributes: Attributes) -> std::io::Result<Inode> {
+fn load(real_path: &Path, attributes: Attributes) -> std::io::Result<Inode> {
     let mut inode =
         Inode::file(std::fs::read(real_path)?, attributes.permissions, attributes.modified);
     inode.attributes = attributes;

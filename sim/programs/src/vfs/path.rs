@@ -106,7 +106,7 @@ impl Place {
     pub(super) fn child_for(&self, ctx: &Context, name: &OsStr, purpose: Purpose) -> Place {
         let vfs = &ctx.machine.vfs;
         let path = self.path.join(name);
-        let tmpfs = vfs.tmpfs_at(&path).map(|mount| Handle::new(mount.root(), None));
+        let mount_root = vfs.mount_at(&path).map(|mount| Handle::new(mount.root(), None));
         let mounted = || {
             let directory = self.entry.node()?;
             let number = directory.mount.files().tree().child(directory.number, name)?;
@@ -129,7 +129,7 @@ impl Place {
                 path.to_str().filter(|_| self.entry.node().is_none_or(|it| it.link_count() > 0))?;
             procfs::lookup(ctx, path).or_else(|| vfs.real.lookup(path, purpose).map(Entry::Real))
         };
-        let entry = tmpfs.or_else(mounted).map(Entry::Mounted).or_else(below);
+        let entry = mount_root.or_else(mounted).map(Entry::Mounted).or_else(below);
         let entry = entry.or_else(|| self.adopt_package_directory(ctx, name).map(Entry::Mounted));
         Place { path, entry: entry.unwrap_or(Entry::Missing) }
     }

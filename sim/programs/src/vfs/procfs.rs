@@ -9,14 +9,14 @@ use std::sync::atomic::Ordering;
 use super::path::Entry;
 use super::real::is_at_or_below;
 use super::{Device, ReadOnlyFile};
-use crate::abi::{Fd, USER_ID};
+use crate::abi::{Domain, Fd, SocketType, USER_ID};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
 use crate::launch::VolumeSource;
 use crate::launch::search_path::USER_COMMANDS;
 use crate::machine::{KERNEL_RELEASE, MEMORY_BYTES};
-use crate::net::dns;
 use crate::net::hosts::hosts_file;
+use crate::net::{dns, tables};
 use crate::process::credentials::{Credentials, Ids, LAST_CAPABILITY};
 use crate::process::{NAME_BYTES_MAX, Process};
 use crate::tracer::maps;
@@ -52,6 +52,19 @@ const SYSTEM_FILES: &[SystemFile] = &[
         format!("MemTotal: {total} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n")
     }),
     ("/proc/mounts", mounts),
+    ("/proc/net/tcp", |ctx| {
+        tables::inet(&ctx.machine.network, Domain::AF_INET, SocketType::SOCK_STREAM)
+    }),
+    ("/proc/net/tcp6", |ctx| {
+        tables::inet(&ctx.machine.network, Domain::AF_INET6, SocketType::SOCK_STREAM)
+    }),
+    ("/proc/net/udp", |ctx| {
+        tables::inet(&ctx.machine.network, Domain::AF_INET, SocketType::SOCK_DGRAM)
+    }),
+    ("/proc/net/udp6", |ctx| {
+        tables::inet(&ctx.machine.network, Domain::AF_INET6, SocketType::SOCK_DGRAM)
+    }),
+    ("/proc/net/unix", |ctx| tables::unix(&ctx.machine.network)),
     ("/proc/stat", system_stat),
     ("/proc/sys/fs/aio-max-nr", |_| format!("{}\n", crate::aio::EVENTS_MAX)),
     ("/proc/sys/fs/aio-nr", |ctx| format!("{}\n", crate::aio::reserved_events(&ctx.machine))),
@@ -188,7 +201,12 @@ fn process_entry(ctx: &Context, path: &str) -> Option<Entry> {
     match rest {
         [] => {
             let files = PROCESS_FILES.iter().map(|(name, _)| *name);
-            directory(files.chain(["cwd", "exe", "fd", "root", "task"]).map(String::from).collect())
+            directory(
+                files
+                    .chain(["cwd", "exe", "fd", "net", "root", "task"])
+                    .map(String::from)
+                    .collect(),
+            )
         }
         ["task"] => directory(process.threads.borrow().keys().map(u32::to_string).collect()),
         ["fd"] => directory(process.files().fds().iter().map(|fd| fd.0.to_string()).collect()),
@@ -198,6 +216,7 @@ fn process_entry(ctx: &Context, path: &str) -> Option<Entry> {
         }
         ["cwd"] => Some(Entry::GeneratedLink(process.working_directory.borrow().link_text())),
         ["exe"] => Some(Entry::GeneratedLink(process.image().executable.clone().into())),
+        ["net"] => Some(Entry::GeneratedLink("/proc/net".into())),
         ["root"] => Some(Entry::GeneratedLink("/".into())),
         [name] => {
             let (_, generate) = PROCESS_FILES.iter().find(|(other, _)| other == name)?;
@@ -212,7 +231,7 @@ fn descriptor_link(file: Rc<OpenFile>, Fd(fd): Fd) -> Entry {
         _ if let Some(location) = file.location() => location.link_text(),
         FileKind::ReadOnly(ReadOnlyFile::Real(_, real)) => real.path.clone().into(),
         FileKind::Device(device) => device.path().into(),
-        FileKind::Socket(_) => format!("socket:[{fd}]").into(),
+        FileKind::Socket(socket) => format!("socket:[{}]", socket.inode_number()).into(),
         FileKind::Pipe(_) | FileKind::Output(_) => format!("pipe:[{fd}]").into(),
         _ => format!("anon_inode:[{fd}]").into(),
     };

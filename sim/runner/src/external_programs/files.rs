@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use host::settings::Settings;
 use programs::internal::{ClientSettings, FileAccess, ImageSettings};
 use programs::{NodeSettings, ProjectSettings};
-use seed::internal::{node_settings, workload_settings};
+use seed::internal::workload_settings;
 use seed::registry::Params;
 use seed::scenario::Scenario;
 
@@ -27,6 +27,18 @@ fn settings_in<S: Settings>(params: &Params) -> S {
         }
     }
     settings
+}
+
+/// The settings that nodes can have, those of their previous versions too.
+fn node_settings(scenario: &Scenario) -> Vec<Params> {
+    let mut all = seed::internal::node_settings(scenario);
+    let previous_of = |params: &Params| {
+        let previous = settings_in::<NodeSettings>(params).previous_version()?;
+        Some(params.keys().filter_map(|key| Some((key.clone(), previous.get(key)?))).collect())
+    };
+    let previous: Vec<Params> = all.iter().filter_map(previous_of).collect();
+    all.extend(previous);
+    all
 }
 
 /// Keeps the first of the `items` that have the same `key`.

@@ -76,9 +76,12 @@ impl Application {
             let settings = ImageSettings {
                 image: Text(service.image.clone()),
                 user: Text(service.user.clone().unwrap_or_default()),
+                group_add: Text::default(),
                 volumes: Text(volumes_setting(service, directory)),
             };
-            let (image, has_test_commands) = match settings.inspect(directory) {
+            let found = settings.open_image(directory);
+            let found = found.and_then(|it| Ok((it, settings.has_test_commands(directory)?)));
+            let (image, has_test_commands) = match found {
                 Ok(found) => found,
                 Err(why) => {
                     let build =

@@ -14,20 +14,27 @@ use crate::fault::FaultControl;
 use crate::model::files::SurvivorsByHost;
 use crate::plan::{DrawnFault, FiredFault, Selector, Timing};
 use crate::trigger::TriggerSource;
-use crate::world::{EngineEvent, World};
+use crate::world::{EngineEvent, NodeSet, World};
 
 impl Engine {
     /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is
     /// due at the same time.
     pub(super) fn fire_fault(&mut self, at: Time, plan_entry: usize, event_host: Option<usize>) {
-        let RunPhase::Load { deadline } = self.phase else { return };
+        let deadline = match self.phase {
+            RunPhase::Boot => Time::MAX,
+            RunPhase::Load { deadline } => deadline,
+            _ => return,
+        };
         let shared = self.run_handle;
         let mut world = shared.world();
         let history = shared.history();
         self.add_firing_plan_entries(&world, plan_entry);
+        let is_paused = at < self.faults_paused_until;
+        let spared = self.spared_nodes(&world, plan_entry);
         let leader = current_leader(&world, &history);
         self.report.leaders_at_faults.push(leader);
-        let placement = self.config.placements.get(plan_entry);
+        let placement =
+            self.config.placements.get(plan_entry).filter(|_| self.phase != RunPhase::Boot);
         if let Some(placement) = placement {
             self.node_mapping.update(placement, leader, event_host);
             self.arm_placed_fault(&mut world, plan_entry + 1, at);
@@ -35,7 +42,7 @@ impl Engine {
         let (plan, fault) = &self.config.fault_plan[plan_entry];
         let key = fault_stream_key(plan);
         let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_BEGIN);
-        let (hosts, mut fired) = match plan {
+        let (mut hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {
                 control.replayed_power_losses = fired.recorded_survivors().cloned();
                 let all = &control.world.env.hosts;
@@ -49,7 +56,7 @@ impl Engine {
                 (hosts, fired)
             }
             FaultPlanEntry::Sampled(sampled) => {
-                let hosts = select_hosts(&mut control, &history, sampled, event_host);
+                let hosts = select_hosts(&mut control, &history, sampled, event_host, spared);
                 let trigger = match (&sampled.timing, event_host) {
                     (
                         Timing::Triggered {
@@ -87,6 +94,10 @@ impl Engine {
             }
         };
         drop(history);
+        if is_paused {
+            hosts.clear();
+            fired.hosts.clear();
+        }
         if hosts.is_empty() {
             // No host was selected. The artifact still records the fault, because the engine woke
             // up for it.
@@ -97,8 +108,11 @@ impl Engine {
             self.report.entries_fired_on_down_hosts.insert(plan_entry);
         }
         // All faults end with the load phase.
-        control.latest_end_time =
-            if fired.lasts > 0 { deadline.min(fired.at + fired.lasts) } else { deadline };
+        control.latest_end_time = match fired.lasts {
+            0 => deadline,
+            lasts if self.config.fault_scopes[plan_entry].extends_load => fired.at + lasts,
+            lasts => deadline.min(fired.at + lasts),
+        };
         let text = fault.begin(&mut control, &hosts);
         if fired.lasts > 0 {
             let at = fired.at + fired.lasts;
@@ -112,6 +126,10 @@ impl Engine {
         let now = world.now();
         world.env.faults.periods.on_begin(now);
         self.active_faults.push((plan_entry, hosts));
+        self.extend_load_if_asked(&mut world, plan_entry, at);
+        if self.phase == RunPhase::Boot {
+            world.env.scheduler.wake_engine();
+        }
     }
 
     /// Appends a plan entry for each firing of a repeating fault, up to the given index. Each entry
@@ -128,6 +146,7 @@ impl Engine {
                 fault.clone(),
             );
             entries.push(firing);
+            self.config.fault_scopes.push(self.config.fault_scopes[next.parent_plan_entry].clone());
         }
     }
 
@@ -167,6 +186,42 @@ impl Engine {
         control.announce_clock_changes(plan.kind_and_params().0);
         let now = world.now();
         world.env.faults.periods.on_end(now);
+        drop(world);
+        self.end_load_extension(plan_entry, now);
+    }
+
+    pub(super) fn end_active_faults(&mut self) {
+        while let Some((plan_entry, _)) = self.active_faults.first() {
+            self.end_fault(*plan_entry);
+        }
+    }
+
+    /// Ends the faults that would last until the heal.
+    pub(super) fn end_faults_without_duration(&mut self) {
+        let active: Vec<usize> = self.active_faults.iter().map(|(it, _)| *it).collect();
+        for plan_entry in active {
+            if self.config.fault_plan[plan_entry].0.lasts() == 0 {
+                self.end_fault(plan_entry);
+            }
+        }
+    }
+
+    /// Ends all faults at the request of a program on `host`, and lets none begin before `until`.
+    pub(super) fn pause_faults(&mut self, host: usize, until: Time) {
+        self.faults_paused_until = self.faults_paused_until.max(until);
+        let had_faults = !self.active_faults.is_empty();
+        self.end_active_faults();
+        let world = &mut *self.run_handle.world();
+        // A program that ignores SIGTERM would be killed in the midst of the pause.
+        for node in world.env.hosts.node_indices() {
+            if world.env.hosts[node].is_stopping() && node != host {
+                world.crash_process(node);
+                world.boot_host(node);
+            }
+        }
+        if had_faults {
+            world.env.event_outbox.push(host, KernelEvent::FaultOver { kind: "every fault" });
+        }
     }
 }
 
@@ -185,6 +240,9 @@ fn finish_action(control: FaultControl<'_>, at: Time) -> SurvivorsByHost {
         env.scheduler
             .schedule(at + after, EngineEvent::FaultFollowUp { plan_entry, action_number });
     }
+    if control.has_finished {
+        env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
+    }
     let name = |(host, list): (usize, _)| (env.hosts[host].name().to_string(), list);
     control.power_loss_outcomes.into_iter().map(name).collect()
 }
@@ -192,10 +250,7 @@ fn finish_action(control: FaultControl<'_>, at: Time) -> SurvivorsByHost {
 /// Returns the key of a planned fault's random streams. It depends on the fault's position in the
 /// scenario, not on the other sampled faults.
 fn fault_stream_key(plan: &FaultPlanEntry) -> u64 {
-    let (spec, n) = match plan {
-        FaultPlanEntry::Sampled(sampled) => sampled.origin,
-        FaultPlanEntry::Replayed(fired, _) => fired.origin,
-    };
+    let (spec, n) = plan.origin();
     spec << 32 | n
 }
 
@@ -224,7 +279,10 @@ fn select_hosts(
     history: &crate::history::History,
     fault: &DrawnFault,
     event_host: Option<usize>,
+    spared: NodeSet,
 ) -> Vec<usize> {
+    let without_spared =
+        |hosts: Vec<usize>| hosts.into_iter().filter(|it| !spared.contains(*it)).collect();
     let nodes = control.node_count();
     let all: Vec<usize> =
         (0..nodes).filter(|h| !control.world.supervisor.is_fault_free(*h)).collect();
@@ -248,10 +306,10 @@ fn select_hosts(
             let followers = live.into_iter().filter(|h| Some(*h) != leader).collect();
             sample(control, followers, 1)
         }
-        Selector::One => sample(control, live, 1),
+        Selector::One => sample(control, without_spared(live), 1),
         Selector::Minority => sample(control, all.clone(), all.len().saturating_sub(1) / 2),
         Selector::Majority => sample(control, all.clone(), all.len() / 2 + 1),
-        Selector::Each => live,
+        Selector::Each => without_spared(live),
         Selector::There => {
             event_host.into_iter().filter(|h| names_event_host || all.contains(h)).collect()
         }

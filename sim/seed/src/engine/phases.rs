@@ -5,10 +5,8 @@
 //! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
 use host::internal::services::RestartPolicy;
-use host::program::ReadinessEvent;
-use host::unit::{nanos, show_duration};
+use host::unit::nanos;
 
-use super::faults::named_targets;
 use super::{
     CONDITION_POLL_NS, Engine, FINAL_FAULT_DOWNTIME_NS, FaultPlanEntry, LIVENESS_POLL_NS, RunPhase,
     SETUP_WORKLOAD_TIMEOUT_NS,
@@ -18,14 +16,11 @@ use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
 use crate::event::KernelEvent;
 use crate::evidence::ViolationKind;
-use crate::history::History;
 use crate::internal::ProbeStage;
 use crate::model::files::survivors_on;
 use crate::outcome::{FailureClass, Violation};
-use crate::plan::{DrawnFault, Timing};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
-use crate::trigger::TriggerSource;
-use crate::world::{Countdown, EngineEvent, PowerLossSpec, World};
+use crate::world::{EngineEvent, PowerLossSpec};
 
 /// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,
 /// so that tasks interleave differently in each branch.
@@ -63,6 +58,7 @@ impl Engine {
                         .to_string(),
                 );
             }
+            RunPhase::Load { .. } if clients_left > 0 && self.load_extension.is_active() => {}
             RunPhase::Load { deadline } if clients_left == 0 || is_cut_short || now >= deadline => {
                 self.heal_all_faults(now)
             }
@@ -100,7 +96,7 @@ impl Engine {
             RunPhase::FinalFaultDowntime { deadline } if now >= deadline => {
                 self.start_reboot_phase(now)
             }
-            RunPhase::Reboot { deadline } => self.poll_reboot_recovery(now, deadline),
+            RunPhase::Reboot { started_at } => self.poll_reboot_recovery(now, started_at),
             RunPhase::ReadBack { .. } if clients_left == 0 => self.finish_read_back(now, 0),
             RunPhase::ReadBack { deadline, timeout_ns } if now >= deadline => {
                 let deadline =
@@ -115,33 +111,8 @@ impl Engine {
         }
     }
 
-    /// Ends the boot phase once its time has passed and every host is ready. A host that is not
-    /// ready in time ends the run.
-    fn poll_boot_phase(&mut self, now: Time) {
-        let history = self.run_handle.history();
-        let is_ready = history.readiness.awaited().next().is_none();
-        // A host that has not started is late only because of another.
-        let started =
-            history.readiness.awaited().filter(|(host, _)| !self.startup.is_waiting(*host));
-        let late = started.into_iter().find(|(_, it)| now >= nanos(it.within));
-        let failure = late.map(|(host, condition)| {
-            let why = format!(
-                "was not ready within {} (`ready_within`): `{}` did not hold",
-                show_duration(condition.within),
-                condition.text
-            );
-            (host, ReadinessEvent::SetupFailed { why })
-        });
-        drop(history);
-        if let Some((host, event)) = failure.or_else(|| self.overdue_start(now)) {
-            self.run_handle.emit_event(&mut self.run_handle.world(), host, &event);
-        } else if is_ready && now >= self.config.boot_phase_ns && self.finish_startup(now) {
-            self.start_prepare_round(now, 0);
-        }
-    }
-
     /// Runs a round of workloads to completion, without faults. The load follows the last round.
-    fn start_prepare_round(&mut self, now: Time, round: usize) {
+    pub(super) fn start_prepare_round(&mut self, now: Time, round: usize) {
         let Some(numbers) = self.config.prepare_rounds.get(round).cloned() else {
             return self.start_load_phase(now);
         };
@@ -177,46 +148,6 @@ impl Engine {
         });
     }
 
-    /// Schedules the armed plan entries, or registers their triggers. A branch's entries that were
-    /// due before the branch point are skipped.
-    fn arm_plan_entries(&self, world: &mut World, history: &mut History, now: Time) {
-        if !self.config.placements.is_empty() {
-            return self.arm_placed_fault(world, 0, now);
-        }
-        for plan_entry in self.armed_plan_entries.clone() {
-            let entry = &self.config.fault_plan[plan_entry].0;
-            if let Some(DrawnFault { recurrence: Some(recurrence), origin, .. }) =
-                entry.as_sampled()
-            {
-                world.env.faults.add_repeating(plan_entry, origin.0, *recurrence);
-            }
-            let at = match (entry.timing(), entry) {
-                (Some(Timing::Triggered { source, on, nth, after }), _) => {
-                    let on = on.as_ref().and_then(|name| world.env.hosts.index_of(name));
-                    let countdown = Countdown { plan_entry, on, left: *nth, after: *after };
-                    match source {
-                        TriggerSource::Disk(event) => {
-                            world.env.faults.disk_triggers.add(*event, countdown)
-                        }
-                        TriggerSource::Site { site, follows } => {
-                            let targets = named_targets(entry, world);
-                            world.env.sites.add_trigger(*site, *follows, targets, countdown)
-                        }
-                        _ => history.add_trigger(source.clone(), countdown),
-                    }
-                    continue;
-                }
-                (Some(Timing::At(after)), _) => self.load_started_at + after,
-                (None, FaultPlanEntry::Replayed(fired, _)) => fired.at.max(now),
-                (None, FaultPlanEntry::Sampled(_)) => unreachable!("a drawn fault has a timing"),
-            };
-            if at >= now {
-                let begin = EngineEvent::FaultBegin { plan_entry, trigger_host: None };
-                world.env.scheduler.schedule(at, begin);
-            }
-        }
-    }
-
     /// Switches the run to the branch's random streams. Unless the plan is an artifact, faults that
     /// have not fired are replaced by the branch's own.
     pub(super) fn switch_to_branch(&mut self) {
@@ -240,7 +171,7 @@ impl Engine {
         }
         world.env.scheduler.drop_unstarted_faults();
         history.triggers.clear();
-        world.env.faults.disk_triggers.disable_all();
+        world.env.faults.disable_triggers();
         world.env.sites.drop_triggers();
         self.armed_plan_entries = self.config.first_branch_entry..plan_len;
         if matches!(self.phase, RunPhase::Load { .. }) {
@@ -267,17 +198,13 @@ impl Engine {
         {
             let mut world = self.run_handle.world();
             world.env.scheduler.drop_fault_events();
-            world.env.faults.disk_triggers.disable_all();
+            world.env.faults.disable_triggers();
             world.env.sites.set_in_load(false);
             world.run_status.mark_healed(now);
             world.supervisor.on_faults_ended();
             self.run_handle.history().triggers_armed = false;
         }
-        let active_entries: Vec<usize> =
-            self.active_faults.iter().map(|(plan_entry, _)| *plan_entry).collect();
-        for plan_entry in active_entries {
-            self.end_fault(plan_entry);
-        }
+        self.end_active_faults();
         {
             let mut world = self.run_handle.world();
             for host in world.env.hosts.node_indices() {
@@ -314,13 +241,22 @@ impl Engine {
             self.enter_phase(RunPhase::AwaitBlockedClients { load_ended_at: now }, name);
             return self.advance_phase_at(now);
         }
-        let deadline = now + self.config.settle_phase_ns;
-        self.enter_phase(RunPhase::Settle { started_at: now, deadline }, name);
-        self.advance_phase_at(now + LIVENESS_POLL_NS);
+        let started_at = now.max(self.load_extension.backoff_ends_at);
+        let deadline = started_at + self.config.settle_phase_ns;
+        self.enter_phase(RunPhase::Settle { started_at, deadline }, name);
+        self.advance_phase_at(started_at + LIVENESS_POLL_NS);
     }
 
     pub(super) fn advance_phase_at(&self, at: Time) {
         self.run_handle.world().env.scheduler.schedule(at, EngineEvent::AdvancePhase);
+    }
+
+    /// Like [`Self::advance_phase_at`], unless an earlier call has arranged a look that is still to come.
+    pub(super) fn poll_again_after(&mut self, now: Time, delay_ns: Time) {
+        if self.next_poll_at <= now {
+            self.next_poll_at = now + delay_ns;
+            self.advance_phase_at(self.next_poll_at);
+        }
     }
 
     /// Returns the `eventually` checks that do not hold yet, each as its name and what it is
@@ -468,8 +404,7 @@ impl Engine {
     }
 
     fn start_reboot_phase(&mut self, now: Time) {
-        let deadline = now + self.config.settle_phase_ns;
-        self.phase = RunPhase::Reboot { deadline };
+        self.phase = RunPhase::Reboot { started_at: now };
         let mut world = self.run_handle.world();
         if self.config.final_fault != FinalFault::None {
             world.env.faults.periods.on_end(now);
@@ -481,7 +416,7 @@ impl Engine {
         world.env.scheduler.schedule(now + LIVENESS_POLL_NS, EngineEvent::AdvancePhase);
     }
 
-    fn poll_reboot_recovery(&mut self, now: Time, until: Time) {
+    fn poll_reboot_recovery(&mut self, now: Time, started_at: Time) {
         let up = {
             let world = self.run_handle.world();
             let hosts = &world.env.hosts;
@@ -493,7 +428,8 @@ impl Engine {
                     || world.supervisor.has_completed(host)
             })
         };
-        if now < until && !(up && self.unmet_liveness_checks().is_empty()) {
+        let is_overdue = self.is_recovery_overdue(now, started_at);
+        if !is_overdue && !(up && self.unmet_liveness_checks().is_empty()) {
             return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         for (check, what) in self.unmet_liveness_checks() {
@@ -501,7 +437,7 @@ impl Engine {
                 Some(kind?.at("after the final fault"))
             });
         }
-        if now >= until {
+        if is_overdue {
             self.report_crash_loop("after the final fault");
         }
         self.report_unready_host("after the final fault");

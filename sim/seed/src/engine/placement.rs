@@ -6,6 +6,7 @@
 use super::Engine;
 use crate::Time;
 use crate::history::History;
+use crate::plan::FaultPhase;
 use crate::site::SiteId;
 use crate::world::{AwaitedVisit, EngineEvent, Visitor, World};
 
@@ -87,6 +88,9 @@ impl Engine {
     /// Arms the fault `plan_entry`, if the run places it. The previous one has fired at `from`.
     pub(super) fn arm_placed_fault(&self, world: &mut World, plan_entry: usize, from: Time) {
         let Some(placement) = self.config.placements.get(plan_entry) else { return };
+        if self.phase_of(plan_entry) == FaultPhase::Boot {
+            return self.arm_placed_fault(world, plan_entry + 1, from);
+        }
         let not_before = from + placement.wait_ns;
         let Some(visit) = placement.visit else {
             let begin = EngineEvent::FaultBegin { plan_entry, trigger_host: None };

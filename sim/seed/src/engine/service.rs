@@ -53,7 +53,8 @@ impl Engine {
     pub(super) fn poll_blocked_clients(&mut self, now: Time, load_ended_at: Time) {
         if self.run_handle.world().run_status.unfinished_clients() > 0 {
             let blocked = self.blocked_clients(now, load_ended_at);
-            if !blocked.is_empty() && now < load_ended_at + self.config.settle_phase_ns {
+            let from = load_ended_at.max(self.load_extension.backoff_ends_at);
+            if !blocked.is_empty() && now < from + self.config.settle_phase_ns {
                 return self.advance_phase_at(now + LIVENESS_POLL_NS);
             }
             for (host, OpenRequest { text, waited_ns }) in blocked {
@@ -67,21 +68,25 @@ impl Engine {
             return self.start_cut_off_phase(now);
         }
         // The next step comes after the stopped clients have been dropped.
-        self.phase = RunPhase::AwaitHosts { started_at: now };
+        let started_at = now.max(self.load_extension.backoff_ends_at);
+        self.phase = RunPhase::AwaitHosts { started_at };
         self.recheck_health();
-        self.advance_phase_at(now);
+        self.advance_phase_at(started_at);
     }
 
     /// Waits for the other liveness conditions first, so that the new writes are the last thing
     /// before the final fault.
     pub(super) fn poll_hosts(&mut self, now: Time, started_at: Time) {
+        if now < started_at {
+            return;
+        }
         let unmet = self.unmet_liveness_checks();
         // A first start may expect servers that are ready, as it finds them after their boot.
         let is_waiting = self.config.has_late_clients()
             || !unmet.is_empty()
             || self.is_any_host_starting(now - started_at)
             || self.is_any_host_restarting();
-        if is_waiting && now < started_at + self.config.settle_phase_ns {
+        if is_waiting && !self.is_recovery_overdue(now, started_at) {
             return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
         for (check, what) in unmet {

@@ -10,9 +10,9 @@ use filesystem::SyncScope;
 use host::NoteKind;
 use host::backend::Ticket;
 use host::internal::services::StartCondition;
-use host::program::ReadinessEvent;
 use host::unit::{nanos, show_duration};
 
+use super::boot::BootFailure;
 use super::{Engine, LIVENESS_POLL_NS, RunPhase};
 use crate::Time;
 use crate::evidence::ViolationKind;
@@ -20,7 +20,7 @@ use crate::outcome::{FailureClass, Violation};
 use crate::world::World;
 
 /// New clients wait until a host that has failed since the heal has been up for this long.
-const RECOVERED_UPTIME_NS: Time = 2_000_000_000;
+pub(super) const RECOVERED_UPTIME_NS: Time = 2_000_000_000;
 /// At the end, a host with a restart policy must have been up for `settle` divided by this. Idle
 /// services cost CPU time, so the run does not watch them for all of `settle`.
 const SETTLE_PER_FINAL_UPTIME: Time = 3;
@@ -87,7 +87,7 @@ impl Engine {
             let holds = |other: usize| match condition {
                 _ if world.supervisor.has_completed(other) => true,
                 StartCondition::Started => hosts[other].has_process(),
-                StartCondition::Ready => {
+                StartCondition::Ready | StartCondition::Healthy => {
                     hosts[other].has_process() && history.readiness.is_ready(other)
                 }
                 StartCondition::Completed => false,
@@ -97,12 +97,12 @@ impl Engine {
     }
 
     /// Blames the host that has kept another from starting for too long.
-    pub(super) fn overdue_start(&self, now: Time) -> Option<(usize, ReadinessEvent)> {
+    pub(super) fn overdue_start(&self, waited_ns: Time) -> Option<BootFailure> {
         self.startup.waiting_hosts.iter().find_map(|host| {
             let (other, condition) = self.unmet_dependency(*host)?;
             let specs = &self.config.service_specs;
             let within = specs[*host].start_within.max(specs[other].start_within);
-            if now < nanos(within) || self.startup.is_waiting(other) {
+            if waited_ns < nanos(within) || self.startup.is_waiting(other) {
                 return None;
             }
             let why = format!(
@@ -111,7 +111,26 @@ impl Engine {
                 show_duration(within),
                 self.run_handle.world().env.hosts[*host].name()
             );
-            Some((other, ReadinessEvent::SetupFailed { why }))
+            Some(BootFailure { host: other, why })
+        })
+    }
+
+    /// Finds a host at which `docker compose up` would give up.
+    pub(super) fn unhealthy_dependency(&self) -> Option<BootFailure> {
+        let env = &self.run_handle.world().env;
+        let readiness = &self.run_handle.history().readiness;
+        self.startup.waiting_hosts.iter().find_map(|host| {
+            let dependencies = self.config.service_specs[*host].dependencies.0.iter();
+            let strict = dependencies.filter(|(_, condition)| *condition == StartCondition::Healthy);
+            strict.flat_map(|(group, _)| env.hosts_of_group(group)).find_map(|other| {
+                let why = format!(
+                    "became unhealthy, so {} could not start: its check {}. If it is only slow, give \
+                     the check a `start_period`",
+                    env.hosts[*host].name(),
+                    readiness.unhealthy_reason(other)?
+                );
+                Some(BootFailure { host: other, why })
+            })
         })
     }
 

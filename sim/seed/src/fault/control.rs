@@ -28,6 +28,8 @@ pub struct FaultControl<'a> {
     /// The follow-up actions that the fault has scheduled, as (delay from this action in ns,
     /// number).
     pub(crate) follow_ups: Vec<(Time, u64)>,
+    /// Whether the fault has asked to end before its `lasts`.
+    pub(crate) has_finished: bool,
     /// The latest time at which this fault ends.
     pub(crate) latest_end_time: Time,
     /// The hosts whose clocks this action has sped up, slowed or stopped.
@@ -54,6 +56,7 @@ impl FaultControl<'_> {
             replayed_power_losses: None,
             power_loss_outcomes: Vec::new(),
             follow_ups: Vec::new(),
+            has_finished: false,
             latest_end_time: Time::MAX,
             hosts_with_new_clock_rate: Vec::new(),
         }

@@ -21,6 +21,6 @@ impl FaultControl<'_> {
     #[doc(hidden)]
     pub fn crash_and_change_address(&mut self, host: usize) {
         self.crash(host);
-        self.world.names.change_address(host);
+        self.world.names.change_address(&self.world.env, host);
     }
 }

@@ -5,7 +5,7 @@ use std::any::Any;
 use host::Event;
 
 use crate::event::KernelEvent;
-use crate::site::{SiteKind, push_template};
+use crate::site::{SiteKind, push_log_template};
 use crate::world::{Env, Visit};
 
 #[cold]
@@ -14,7 +14,7 @@ pub(super) fn visit_event_site(env: &mut Env, host: usize, event: &dyn Event) {
     if let Some(line) = event.printed_line() {
         env.visit_site(visit(SiteKind::Log), |name| {
             name.push_str("print");
-            push_template(name, line);
+            push_log_template(name, line);
         });
     } else if !(event as &dyn Any).is::<KernelEvent>() {
         // A program's events are the simulator's remarks about it, except for its changes of role.

@@ -1,7 +1,7 @@
 //! The `[[fault]]` entries of a scenario, and the faults that a seed draws from them.
 
 use host::Rng;
-use host::settings::{Setting, SettingField, Text};
+use host::settings::{Setting, SettingField, Settings, Text};
 use host::unit::{Ratio, nanos};
 
 use super::between::HostGroups;
@@ -15,6 +15,7 @@ use crate::doc::SettingsReader;
 use crate::draw::RandomStreams;
 use crate::registry::{Params, Registry};
 use crate::spelling::unknown_name_hint;
+use crate::trigger::TriggerSource;
 use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
 
 host::settings! {
@@ -23,7 +24,8 @@ host::settings! {
         /// The name of the fault to inject.
         kind: Text = "";
         /// The hosts to target: leader, follower, one (a random host), minority, majority, each,
-        /// there (the host of the triggering event), or names such as n1,n3 or the client c1.
+        /// there (the host of the triggering event), or names such as n1,n3 or the client c1. Each
+        /// firing picks one of several alternatives, such as `n1|n2,n3`.
         on: Text = "one";
         /// How long the fault lasts: a duration, a range, `around` (near one of the timeouts in
         /// `swarm.around`), or alternatives separated by `|`. The default, zero, lasts until the
@@ -35,6 +37,22 @@ host::settings! {
         /// it is an upper limit, and there is no limit by default.
         times: Text = "1";
     }
+
+    /// The keys of a `[[fault]]` that relate it to the phases of a run, and to the kinds of hosts.
+    pub struct FaultScope {
+        /// With `boot`, the fault fires while the hosts start for the first time, and `when` counts
+        /// from the start of the run. They must then become ready despite the fault.
+        during: FaultPhase = "load";
+        /// Whether the time for which the fault is active is added to `duration`. After it, the hosts
+        /// get as long again to recover, because a backoff can have grown that far. The clients slow
+        /// down in a long one.
+        extends_load: bool = "off";
+        /// The share of its firings in which `one`, `each` and `there` may select a `third_party` host.
+        third_party: Ratio = "100%";
+    }
+
+    /// The phase in which a fault can begin.
+    pub enum FaultPhase { Boot = "boot", Load = "load" }
 }
 
 /// A `[[fault]]` entry. [`super::FaultSpec`] documents the fields.
@@ -43,6 +61,9 @@ pub(crate) struct FaultEntry {
     pub kind: String,
     pub params: Params,
     pub on: Selector,
+    /// If `on` has alternatives, all of them.
+    pub alternative_targets: Vec<Selector>,
+    pub scope: FaultScope,
     pub timing: TimingRanges,
     pub lasts: FaultDurationSpec,
     pub chance: Ratio,
@@ -90,8 +111,12 @@ impl FaultEntry {
         {
             head.on.0 = target.to_string();
         }
-        let mut on = Selector::parse(&head.on.0, nodes)
+        let targets = head.on.0.split('|').map(|text| Selector::parse(text.trim(), nodes));
+        let mut targets = targets
+            .collect::<Result<Vec<_>, _>>()
             .map_err(|why| reader.add_problem(&format!("{section}.on"), why));
+        let scope: FaultScope =
+            host::internal::read_if_present(reader, &section, "", FaultScope::fields());
         let times = parse_count_range(&head.times.0, 1, 1000)
             .map_err(|why| reader.add_problem(&format!("{section}.times"), why));
         let duration = FaultDurationSpec::parse(&head.lasts.0, swarm)
@@ -107,8 +132,18 @@ impl FaultEntry {
         for field in group_fields {
             if let Some(groups) = HostGroups::read(reader, &section, field.name, nodes) {
                 given.insert(field.name.to_string(), groups.show());
-                on = Ok(Selector::Named(groups.0.concat()));
+                targets = Ok(vec![Selector::Named(groups.0.concat())]);
             }
+        }
+        if scope.extends_load && duration.as_ref().is_ok_and(FaultDurationSpec::may_be_zero) {
+            let text =
+                "`extends_load` needs a `lasts` that is not zero, or the load would never end";
+            reader.add_problem(&format!("{section}.lasts"), text);
+        }
+        if scope.during == FaultPhase::Boot
+            && let Some(TriggerSource::Metric(_)) = timing.as_ref().and_then(Timing::source)
+        {
+            reader.add_problem(&format!("{section}.during"), "metrics begin with the load phase");
         }
         if reader.problems.len() > problems_before {
             return None;
@@ -121,15 +156,31 @@ impl FaultEntry {
         {
             times = (EACH_OCCURRENCE, EACH_OCCURRENCE);
         }
+        let targets = targets.ok()?;
         Some(FaultEntry {
             kind: head.kind.0,
             params: given,
-            on: on.ok()?,
+            on: targets.first()?.clone(),
+            alternative_targets: if targets.len() > 1 { targets } else { Vec::new() },
+            scope,
             timing,
             lasts: duration.ok()?,
             chance: head.chance,
             times,
         })
+    }
+
+    /// Whether the fault fires in the load phase, and leaves its length as it is.
+    pub fn is_ordinary(&self) -> bool {
+        self.scope.during == FaultPhase::Load && !self.scope.extends_load
+    }
+
+    /// Picks one of the alternatives of `on`. Without any, it draws nothing.
+    pub fn sample_target(&self, rng: &mut Rng) -> Selector {
+        match self.alternative_targets.len() as u64 {
+            0 => self.on.clone(),
+            count => self.alternative_targets[rng.below(count) as usize].clone(),
+        }
     }
 
     /// Picks one value for each parameter.
@@ -159,7 +210,7 @@ impl FaultEntry {
             out.push(DrawnFault {
                 kind: self.kind.clone(),
                 params: self.sample_params(&mut rng),
-                on: self.on.clone(),
+                on: self.sample_target(&mut rng),
                 timing: self.timing.sample(&mut rng),
                 lasts: self.lasts.draw(&mut rng, swarm),
                 origin: (index, n),

@@ -154,6 +154,10 @@ impl FaultSpec {
 
 impl FaultEntry {
     pub fn from_released(spec: &FaultSpec, entries: &[FaultEntry]) -> FaultEntry {
+        // An entry that the caller has not edited keeps the keys that its view lacks.
+        if let Some(unedited) = entries.iter().find(|entry| entry.to_released() == *spec) {
+            return unedited.clone();
+        }
         let FaultSpec { kind, params, on, when, lasts, chance, times } = spec.clone();
         let timing = match when {
             WhenSpec::At(span) => Timing::At(span),
@@ -162,11 +166,13 @@ impl FaultEntry {
                 Timing::Triggered { source, on, nth, after }
             }
         };
-        FaultEntry { kind, params, on, timing, lasts, chance, times }
+        let alternative_targets = Vec::new();
+        let scope = Default::default();
+        FaultEntry { kind, params, on, alternative_targets, scope, timing, lasts, chance, times }
     }
 
     pub fn to_released(&self) -> FaultSpec {
-        let FaultEntry { kind, params, on, timing, lasts, chance, times } = self.clone();
+        let FaultEntry { kind, params, on, timing, lasts, chance, times, .. } = self.clone();
         let when = match timing {
             Timing::At(span) => WhenSpec::At(span),
             Timing::Triggered { source, on, nth, after } => {

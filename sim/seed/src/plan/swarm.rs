@@ -78,6 +78,11 @@ impl FaultDurationSpec {
         text.split('|').map(parse_one).collect::<Result<_, _>>().map(FaultDurationSpec)
     }
 
+    /// Whether a sample can be zero, which means until the heal phase.
+    pub(crate) fn may_be_zero(&self) -> bool {
+        self.0.iter().any(|it| matches!(it, DurationSpec::Range(span) if span.min.is_zero()))
+    }
+
     /// Samples a duration, in nanoseconds.
     pub fn draw(&self, rng: &mut Rng, swarm: &Swarm) -> Time {
         match self.0[rng.below(self.0.len() as u64) as usize] {

@@ -7,6 +7,7 @@ use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
+use crate::trigger::TriggerSource;
 use crate::world::{Computation, HostNames, Supervisor};
 use crate::world::{Env, Faults, LeaderGuess, OptionalObserver, SiteLog, World};
 
@@ -29,14 +30,19 @@ pub(super) fn build_world(
     if options.trace == Trace::Full {
         faults.disk_triggers.start_recording();
     }
+    let details = scenario.details();
+    let is_third_party = |host: &usize| setup.service_specs[*host].is_third_party;
+    faults.third_party_nodes = (0..setup.service_specs.len()).filter(is_third_party).collect();
+    let mut sources = details.faults.iter().filter_map(|entry| entry.timing.source());
+    faults.request_triggers.are_in_scenario =
+        sources.any(|it| matches!(it, TriggerSource::Request(_)));
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);
     env.isolator.clone_from(&setup.isolator);
     env.cancel_flag.clone_from(&setup.cancel_flag);
-    let details = scenario.details();
     if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
-        env.sites =
-            SiteLog::recording(nodes, details.records_visits || options.trace == Trace::Full);
+        let keeps_timelines = details.records_visits || options.trace == Trace::Full;
+        env.sites = SiteLog::recording(nodes, env.faults.third_party_nodes, keeps_timelines);
     }
     env.leader_guess = details.keys.top_level.guess_leader.then(|| LeaderGuess::new(nodes));
     env.scenario_names = details.names.for_programs(&streams);
@@ -54,10 +60,12 @@ pub(super) fn build_world(
         env.scheduler.is_traced = true;
     }
     let wall_base_ns = details.keys.top_level.date.unix_ns();
-    World {
+    let mut world = World {
         computation: setup.cost_traces.clone().map(Computation::charged).unwrap_or_default(),
         names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),
         supervisor: Supervisor::new(&env, &setup.service_specs),
         ..World::new(env, wall_base_ns + if options.other_wall { 86_400_000_000_007 } else { 0 })
-    }
+    };
+    world.storage.share_disks(&setup.service_specs);
+    world
 }

@@ -19,6 +19,24 @@ pub(super) const MISSED_CLOCK_FAULT: &str = "\
     clock fault has missed a host that uses madsim's tasks or timers, whose clock no fault changes; use \
     tokio's own";
 
+const PRINTED_IN_BOOT: &str =
+    "the line was printed before the load phase, and `during = \"boot\"` fires the fault there";
+
+/// Says why the run has tested nothing, if all of its faults have come too late for their lines.
+pub(super) fn describe_missed_boot(
+    scenario_fault_count: usize,
+    plan: &[FaultPlanEntry],
+    history: &History,
+    report: &EngineReport,
+) -> Option<String> {
+    // With other entries, this is only a seed in which a line did not recur.
+    let has_only_these = plan.len() >= scenario_fault_count
+        && (0..plan.len()).all(|index| history.boot.has_matched(index));
+    let source = plan.first()?.timing()?.source()?;
+    (has_only_these && report.fired_faults.is_empty())
+        .then(|| format!("no fault fired: one waits for {source}, but {PRINTED_IN_BOOT}"))
+}
+
 /// Returns the counters for each kind of fault.
 pub(super) fn tally_faults(
     plan: &[FaultPlanEntry],
@@ -133,11 +151,19 @@ pub(super) fn ineffective_faults(
             None => {
                 let of_events = history.triggers.iter().map(|(_, countdown)| countdown);
                 let of_disks = world.env.faults.disk_triggers.unfired();
-                let mut waiting =
-                    of_events.chain(of_disks).chain(world.env.sites.unfired_triggers());
+                let mut waiting = (of_events.chain(&history.boot.expired).chain(of_disks))
+                    .chain(world.env.faults.request_triggers.unfired())
+                    .chain(world.env.sites.unfired_triggers());
                 let countdown = waiting.find(|it| it.plan_entry == index && it.left > 0);
                 let missing =
                     countdown.and_then(|it| describe_missing_trigger(&plan[index], it.left));
+                let missing = missing.map(|text| {
+                    if history.boot.has_matched(index) {
+                        format!("{text}; {PRINTED_IN_BOOT}")
+                    } else {
+                        text
+                    }
+                });
                 (Vec::new(), explain_not_fired(missing, branched, world))
             }
         };

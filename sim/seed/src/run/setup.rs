@@ -12,7 +12,7 @@ use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
 use crate::observe::RunObservers;
 use crate::plan::losses::FinalLoss;
-use crate::plan::{DrawnFault, Plan, Timing, draw_faults};
+use crate::plan::{DrawnFault, FaultPhase, FaultScope, Plan, Timing, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
 use crate::scenario::{Details, Scenario, Symptom, check_client_target};
 
@@ -53,11 +53,24 @@ pub(super) fn plan_faults(
         plan.drawn.iter().map(|it| FaultPlanEntry::Sampled(DrawnFault::from_released(it, entries)));
     let exact = plan.exact.iter().filter(|fired| !fired.is_final_loss()).map(|fired| {
         let timing = fired.when.as_ref().map(|when| Timing::from_released(when, entries));
+        // No site anchors a fault of the boot phase, but its trigger finds the moment in any build.
+        let is_placed_in_boot = !details.placements.is_empty()
+            && scope_of(details, &fired.kind, fired.origin).during == FaultPhase::Boot;
+        let drawn = is_placed_in_boot.then(|| draw_faults(entries, &scenario.swarm, streams));
+        let original = drawn.into_iter().flatten().find(|it| it.origin == fired.origin);
+        let timing = original.map(|it| it.timing).or(timing);
         FaultPlanEntry::Replayed(fired.clone(), timing)
     });
     let faults: Vec<_> = drawn.chain(exact).collect();
     let count = faults.len();
     Ok((faults, count))
+}
+
+/// The keys of the entry that a fault comes from. A plan may be older than its scenario, and an aimed
+/// fault has no entry of its own.
+fn scope_of(details: &Details, kind: &str, (index, _): (u64, u64)) -> FaultScope {
+    let entry = details.faults.get(index as usize).filter(|entry| entry.kind == kind);
+    entry.map(|entry| entry.scope.clone()).unwrap_or_default()
 }
 
 pub(super) fn build_active_checks(
@@ -148,6 +161,10 @@ pub(super) fn build_run_setup(
         prepare_rounds,
         load_clients,
         fault_plan,
+        fault_scopes: faults
+            .iter()
+            .map(|it| scope_of(details, it.kind_and_params().0, it.origin()))
+            .collect(),
         // A control run may leave out the faults.
         placements: details.placements.iter().take(faults.len()).cloned().collect(),
         boot_phase_ns: nanos(scenario.head.boot),

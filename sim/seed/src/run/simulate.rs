@@ -295,8 +295,10 @@ fn run_attempt<T: Send + 'static>(
     let setup = build_run_setup(scenario, &details, registry, boot, &faults, &plan, options)?;
     let (requests, isolation_requests) = mpsc::channel();
     let ends_requests = EndsRequests(requests.clone());
-    let isolator =
-        Some(Isolator { requests, fault_free_until: isolated::fault_free_until(&setup) });
+    let isolator = Some(Isolator {
+        requests,
+        fault_free_until: isolated::fault_free_until(&setup, &details.faults),
+    });
     let cancel_flag = cancellation.flag.clone();
     let costs = costs.clone();
     let setup = EngineConfig { first_branch_entry, isolator, cancel_flag, ..setup };

@@ -11,7 +11,7 @@ use super::bounds::{Measured, check_bounds};
 use super::fault_effects::MISSED_CLOCK_FAULT;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
-use super::{fault_effects, first_failure};
+use super::{fault_effects, first_failure, third_party};
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
@@ -83,6 +83,7 @@ pub(super) fn build_outcome(
     evidence.death = report.death.clone().filter(|_| class == Some(FailureClass::Panic));
     if class.is_some() {
         evidence.first_failure = first_failure::find(&world, &history, &violations, &evidence);
+        evidence.notes.extend(third_party::blame(&world, &violations, &evidence));
     }
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
@@ -235,6 +236,9 @@ fn collect_evidence(
     if world.madsim_usage.has_missed_scripted_fault() {
         evidence.vacuity_reasons.push(format!("a script's {MISSED_CLOCK_FAULT}"));
     }
+    let missed_boot =
+        fault_effects::describe_missed_boot(scenario.faults.len(), faults, history, report);
+    evidence.vacuity_reasons.extend(missed_boot);
     evidence.is_complete = report.completed_all_phases;
     let wants_leader = |on: &Selector| match on {
         Selector::Named(names) => names.iter().any(|name| name == "leader"),

@@ -119,8 +119,10 @@ pub(super) fn validate_client_targets(
         return;
     }
     for (index, entry) in entries.iter().enumerate() {
-        let mut hosts =
-            if let Selector::Named(names) = &entry.on { names.clone() } else { Vec::new() };
+        let names =
+            |on: &Selector| if let Selector::Named(it) = on { it.clone() } else { Vec::new() };
+        let mut hosts: Vec<_> =
+            entry.alternative_targets.iter().chain([&entry.on]).flat_map(names).collect();
         if let Timing::Triggered { on: Some(host), .. } = &entry.timing {
             hosts.push(host.clone());
         }

@@ -9,7 +9,7 @@ use host::settings::{SettingField, Settings};
 use super::fault_limits::{SwarmTable, ToleratesTable};
 use super::settings::{OptionalCheckKeys, OptionalCiKeys, OptionalNodeKeys, OptionalTopLevelKeys};
 use super::{CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys};
-use crate::plan::FaultHead;
+use crate::plan::{FaultHead, FaultScope};
 use crate::trigger::{SOURCE_KEYS, field};
 
 /// A table's name and its keys.
@@ -24,7 +24,7 @@ pub fn table_schemas() -> Vec<TableSchema> {
         ("workload", Vec::new(), WORKLOAD_KEY_DOCS),
         ("swarm", SwarmTable::fields(), SWARM_KEY_DOCS),
         ("tolerates", ToleratesTable::fields(), &[]),
-        ("fault", FaultHead::fields(), FAULT_KEY_DOCS),
+        ("fault", [FaultHead::fields(), FaultScope::fields()].concat(), FAULT_KEY_DOCS),
         ("when", SOURCE_KEYS.iter().map(|key| key.field.clone()).collect(), WHEN_KEY_DOCS),
         ("check", [CheckTable::fields(), OptionalCheckKeys::fields()].concat(), CHECK_KEY_DOCS),
         ("shows", ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS),

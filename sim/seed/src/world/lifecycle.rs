@@ -2,7 +2,7 @@
 //! losses.
 //!
 //! A crash ends the process and keeps the page cache. A power loss also loses the page cache, and
-//! sends no connection resets.
+//! sends no connection resets. Hosts that share a disk are one machine, and lose power together.
 
 use std::io;
 
@@ -46,8 +46,14 @@ impl World {
         let boot = u64::from(env.hosts[host].boot_number());
         let mut rng = env.rng_streams.stream("boot", env.hosts.rng_key(host), boot);
         let after = rng.between(nanos(span.min), nanos(span.max));
+        let was_off = !env.hosts[host].is_powered();
         env.hosts[host].power_on();
         env.scheduler.schedule_in(after, EngineEvent::Boot { host });
+        for other in if was_off { self.storage.hosts_on_disk_of(host) } else { Vec::new() } {
+            if !self.env.hosts[other].is_powered() && !self.env.hosts[other].is_kept_down() {
+                self.boot_host(other);
+            }
+        }
     }
 
     /// Begins the next boot and returns its number. Returns `None` if a process exists or is not
@@ -116,7 +122,7 @@ impl World {
         tasks
     }
 
-    /// Cuts the host's power. Returns the number of effects and the surviving data.
+    /// Cuts the power of the host's machine. Returns the number of effects and the surviving data.
     pub(crate) fn power_loss(
         &mut self,
         host: usize,
@@ -126,13 +132,46 @@ impl World {
         if !self.env.hosts[host].is_powered() {
             return (0, Vec::new());
         }
-        // A host whose process is dead still has a page cache to lose.
+        let machine = self.storage.hosts_on_disk_of(host);
+        let specs = || machine.iter().filter_map(|it| Some((*it, self.supervisor.spec(*it)?)));
+        // A disk cannot lose its cache under a host that keeps running.
+        let must_stay_up = specs().any(|(other, spec)| other != host && spec.is_fault_free);
+        if !must_stay_up && !specs().any(|(_, spec)| spec.is_battery_backed) {
+            return self.lose_page_cache(host, rng, spec);
+        }
+        let victims = if must_stay_up { vec![host] } else { machine };
+        let tasks = victims.iter().map(|it| self.cut_power(*it)).sum();
+        victims.into_iter().for_each(|it| self.report_lossless_power_loss(it));
+        (tasks, Vec::new())
+    }
+
+    /// Ends everything on a host, without a word to its peers. Returns how many tasks ended.
+    fn cut_power(&mut self, host: usize) -> u64 {
         let tasks =
             if self.env.hosts[host].has_process() { self.end_process(host, false) } else { 0 };
         // Sockets that the kernel was still closing for a dead process are lost too.
         self.network.end_process(&mut self.env, host, false);
         self.env.hosts[host].power_off();
+        tasks
+    }
+
+    fn report_lossless_power_loss(&mut self, host: usize) {
+        self.env.event_outbox.push(host, KernelEvent::PowerLost { unsynced: 0, lost: 0, names: 0 });
+    }
+
+    /// Powers off every host on the disk of `host`, even those whose process is dead.
+    fn lose_page_cache(
+        &mut self,
+        host: usize,
+        rng: &mut Rng,
+        spec: PowerLossSpec<'_>,
+    ) -> (u64, Vec<Survivor>) {
+        let machine = self.storage.hosts_on_disk_of(host);
+        let tasks: u64 = machine.iter().map(|it| self.cut_power(*it)).sum();
+        machine.iter().for_each(|it| self.supervisor.on_power_loss(*it));
+        // The disk reports its loss as that of the first host.
         let loss = self.storage.lose_power(&mut self.env, host, rng, spec);
+        machine[1..].iter().for_each(|it| self.report_lossless_power_loss(*it));
         let effects = match spec.tearing {
             Some(_) => loss.torn_sectors + u64::from(tasks > 0 || loss.lost_bytes > 0),
             None => tasks + u64::from(loss.lost_bytes > 0),
@@ -144,7 +183,9 @@ impl World {
     pub(crate) fn replace_disk(&mut self, host: usize, files: Option<DiskImage>) {
         let mut unused = self.env.rng_streams.stream("change_disk", 0, 0);
         let spec = PowerLossSpec { recorded: Some(&[]), ..PowerLossSpec::default() };
-        self.power_loss(host, &mut unused, spec);
+        if self.storage.hosts_on_disk_of(host).iter().any(|it| self.env.hosts[*it].is_powered()) {
+            self.lose_page_cache(host, &mut unused, spec);
+        }
         self.env.hosts[host].set_refused_to_serve(false);
         self.storage.disk_mut(host).replace_files_or_wipe(&mut self.env, files);
     }
@@ -185,13 +226,16 @@ impl World {
             return;
         }
         let stopped_by = state.stopping_plan_entry();
-        let failure = if state.has_recent_injected_error(self.now()) {
-            NodeFailureCause::Injected
-        } else if self.storage.disk(host).losses().may_refuse_to_serve() {
-            NodeFailureCause::DamagedDisk
-        } else {
-            NodeFailureCause::Unexplained
-        };
+        // A shared disk records its errors for its owner.
+        let disk_owner = &self.env.hosts[self.storage.disk_owner_of(host)];
+        let failure =
+            if [state, disk_owner].iter().any(|it| it.has_recent_injected_error(self.now())) {
+                NodeFailureCause::Injected
+            } else if self.storage.disk(host).losses().may_refuse_to_serve() {
+                NodeFailureCause::DamagedDisk
+            } else {
+                NodeFailureCause::Unexplained
+            };
         self.kill_live_process(host);
         let is_due_to_fault = stopped_by.is_some()
             || error.is_some() && !matches!(failure, NodeFailureCause::Unexplained);

@@ -9,7 +9,7 @@
 //! | `computation` | the measured costs of programs |
 //! | `clocks` | each host's clocks and timers |
 //! | `memory` | heaps and garbage collections |
-//! | `names` | the names and addresses of hosts, and faults on lookups |
+//! | `names` | the names, networks and addresses of hosts, and faults on lookups |
 //! | `supervisor` | restart policies and crash loops |
 //! | `run_status` | the phases that have passed and the state of the clients |
 //! | `madsim_usage` | whether madsim's network and files are used, and the faults that miss them |
@@ -63,7 +63,7 @@ pub(crate) use computation::Computation;
 use cpus::Cpus;
 pub(crate) use cpus::{CpuStealSpec, HoldRule};
 pub(crate) use env::Env;
-pub(crate) use faults::Countdown;
+pub(crate) use faults::{Countdown, NodeSet};
 pub(crate) use faults::{DiskEvent, FaultFiring, Faults};
 pub use faults::{EACH_OCCURRENCE, FaultRecurrence, RetryOverride, RetryOverrides};
 pub(crate) use leader_guess::{GuessEvent, LeaderGuess};

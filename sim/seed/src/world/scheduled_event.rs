@@ -105,6 +105,8 @@ pub(crate) enum EngineEvent {
     FaultFollowUp { plan_entry: usize, action_number: u64 },
     /// A planned fault ends.
     FaultEnd { plan_entry: usize },
+    /// A program on `host` asks for a time without faults.
+    PauseFaults { host: usize, until: crate::Time },
     /// The guess of the leader has moved to this host.
     LeaderGuessed { host: usize },
     /// The next phase of the run may begin.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use host::invariant;
 
 use super::World;
-use super::faults::Countdown;
+use super::faults::{Countdown, NodeSet};
 use crate::Time;
 use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 
@@ -86,7 +86,8 @@ impl World {
     #[inline]
     pub(crate) fn visit_send_site(&mut self, host: usize, end: usize) {
         if self.env.sites.watches(host) {
-            self.storage.disk(host).visit_send_site(&mut self.env, self.network.peer_host(end));
+            let peer = self.network.peer_host(end);
+            self.storage.disk(host).visit_send_site(&mut self.env, host, peer);
         }
     }
 }
@@ -96,6 +97,8 @@ impl World {
 pub(crate) struct SiteLog {
     /// By node. Empty if the run does not record sites.
     stages: Vec<BootStage>,
+    /// The nodes whose sites would take tries from the code under test.
+    ignored: NodeSet,
     is_in_load: bool,
     keeps_timelines: bool,
     reached: BTreeMap<SiteId, ReachedSite>,
@@ -111,8 +114,9 @@ pub(crate) struct SiteLog {
 }
 
 impl SiteLog {
-    pub fn recording(nodes: usize, keeps_timelines: bool) -> SiteLog {
-        SiteLog { stages: vec![BootStage::FirstBoot; nodes], keeps_timelines, ..SiteLog::default() }
+    pub fn recording(nodes: usize, ignored: NodeSet, keeps_timelines: bool) -> SiteLog {
+        let stages = vec![BootStage::FirstBoot; nodes];
+        SiteLog { stages, ignored, keeps_timelines, ..SiteLog::default() }
     }
 
     pub fn set_in_load(&mut self, is_in_load: bool) {
@@ -122,7 +126,7 @@ impl SiteLog {
     /// Whether visits of this host count now.
     #[inline]
     pub fn watches(&self, host: usize) -> bool {
-        host < self.stages.len() && self.is_in_load
+        host < self.stages.len() && self.is_in_load && !self.ignored.contains(host)
     }
 
     pub fn on_process_start(&mut self, host: usize, boot: u32) {

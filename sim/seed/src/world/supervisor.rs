@@ -1,7 +1,7 @@
 //! Restart policies: whether a program starts again after an exit, and whether it is in a crash loop.
 
 use host::NoteKind;
-use host::internal::services::{RestartPolicy, ServiceSpec, StartCondition};
+use host::internal::services::{Deployment, RestartPolicy, ServiceSpec, StartCondition};
 
 use super::env::Env;
 use super::failure_streak::FailureStreak;
@@ -13,8 +13,10 @@ use crate::internal::PROGRAM_EXIT_KIND;
 
 /// The delay of the first restart. As in Docker, it doubles with each further one.
 const BACKOFF_MIN_NS: Time = 100_000_000;
-/// Docker's delay grows to a minute, which is longer than a run waits for recovery.
-const BACKOFF_DOUBLINGS_MAX: u32 = 5;
+/// The longest delay of a container. Source: `restartmanager` in moby.
+const CONTAINER_BACKOFF_MAX_NS: Time = 60_000_000_000;
+/// The longest delay of any other program.
+const BACKOFF_MAX_NS: Time = 3_200_000_000;
 /// As in Docker, the delay starts over after this uptime.
 const BACKOFF_RESET_NS: Time = 10_000_000_000;
 /// Fewer failures since the faults ended are no loop.
@@ -38,7 +40,16 @@ struct Service {
     was_ready: bool,
     has_completed: bool,
     started_at: Time,
-    backoff_doublings: u32,
+    /// When it last reported that it is ready, if it has in this boot.
+    ready_at: Option<Time>,
+    deployment: Deployment,
+    has_lost_power: bool,
+    /// The delay of the last restart.
+    backoff_ns: Time,
+    /// Whether its policy is about to restart it. Any other start is an operator's or a reboot's.
+    is_backing_off: bool,
+    /// The restarts that count towards the limit of `on-failure`.
+    restart_count: u32,
     /// The failures since faults last ended.
     failure_count: u32,
     /// How the program last exited by itself, unless that was a success.
@@ -59,6 +70,8 @@ pub(crate) struct FailedStart {
 #[derive(Default)]
 pub(crate) struct Supervisor {
     services: Vec<Service>,
+    /// Whether the hosts have yet to become ready for the first time.
+    pub is_booting: bool,
 }
 
 impl Supervisor {
@@ -70,7 +83,7 @@ impl Supervisor {
                 services[host].is_awaited_job |= *condition == StartCondition::Completed;
             }
         }
-        Supervisor { services }
+        Supervisor { services, is_booting: true }
     }
 
     pub fn spec(&self, host: usize) -> Option<&ServiceSpec> {
@@ -86,7 +99,54 @@ impl Supervisor {
         self.spec(host).is_some_and(|spec| spec.is_fault_free)
     }
 
-    /// Whether the host is a job that has exited with 0. It never starts again.
+    pub fn deployment(&self, host: usize) -> Deployment {
+        self.services.get(host).map(|service| service.deployment).unwrap_or_default()
+    }
+
+    /// Changes what the host runs from its next start on. A job runs again for a new version.
+    pub fn deploy(&mut self, host: usize, deployment: Deployment) {
+        if let Some(service) = self.services.get_mut(host) {
+            service.has_completed &= deployment.is_upgraded == service.deployment.is_upgraded;
+            service.deployment = deployment;
+        }
+    }
+
+    /// Whether the host has finished its start: a job that others wait for has completed, and a server
+    /// is running and, if it reports that, ready.
+    pub fn has_started_up(&self, env: &Env, host: usize) -> bool {
+        let is_up = env.hosts[host].has_process();
+        let Some(service) = self.services.get(host) else { return is_up };
+        let is_ready = service.ready_at.is_some() || !service.spec.reports_readiness;
+        service.has_completed || is_up && is_ready && !service.is_awaited_job
+    }
+
+    pub fn started_at(&self, host: usize) -> Time {
+        self.services.get(host).map_or(0, |service| service.started_at)
+    }
+
+    /// When the host last reported that it is ready, if it has in this boot.
+    pub fn ready_at(&self, host: usize) -> Option<Time> {
+        self.services.get(host)?.ready_at
+    }
+
+    /// When the program last failed, if it has since faults ended.
+    pub fn failed_at(&self, host: usize) -> Option<Time> {
+        let service = self.services.get(host).filter(|service| service.failure_count > 0)?;
+        Some(service.last_failure.as_ref()?.ended_at)
+    }
+
+    pub(super) fn on_power_loss(&mut self, host: usize) {
+        if let Some(service) = self.services.get_mut(host) {
+            service.has_lost_power = true;
+        }
+    }
+
+    /// Whether the host's disk has lost its page cache in this run.
+    pub fn has_lost_power(&self, host: usize) -> bool {
+        self.services.get(host).is_some_and(|service| service.has_lost_power)
+    }
+
+    /// Whether the host is a job that has exited with 0. Only an upgrade starts it again.
     pub fn has_completed(&self, host: usize) -> bool {
         self.services.get(host).is_some_and(|service| service.has_completed)
     }
@@ -94,12 +154,18 @@ impl Supervisor {
     pub(super) fn on_start(&mut self, host: usize, now: Time) {
         if let Some(service) = self.services.get_mut(host) {
             service.started_at = now;
+            service.ready_at = None;
+            // Docker forgets the restarts of a container only when something else starts it.
+            if !std::mem::take(&mut service.is_backing_off) && service.spec.has_image {
+                service.restart_count = 0;
+            }
             service.streak = service.streak.take().and_then(|it| it.after_start(now));
         }
     }
 
-    pub fn on_ready(&mut self, host: usize) {
+    pub fn on_ready(&mut self, host: usize, now: Time) {
         if let Some(service) = self.services.get_mut(host) {
+            service.ready_at = Some(now);
             service.was_ready = true;
         }
     }
@@ -118,6 +184,9 @@ impl Supervisor {
         let name = env.hosts[host].name().to_string();
         service.last_failure = None;
         let streak = service.streak.take();
+        // An operator repeats a first start or a deployment that has failed in the midst of faults.
+        let is_repeated = (self.is_booting || service.is_awaited_job)
+            && env.faults.periods.has_any_since(service.started_at);
         let text = match (failure, policy) {
             (None, RestartPolicy::Unset) if !service.is_awaited_job => return ExitAction::StayDown,
             (None, _)
@@ -146,17 +215,24 @@ impl Supervisor {
                     ..NodeFailure::default()
                 });
             }
+            (Some(failure), _) if failure.is_ordinary_exit && is_repeated => {
+                service.restart_count = 0;
+                failure.text
+            }
             (Some(failure), _) if !failure.is_ordinary_exit || !policy.restarts() => {
                 return ExitAction::Fail(failure);
             }
             (Some(failure), RestartPolicy::OnFailure(Some(limit)))
-                if service.failure_count >= limit =>
+                if service.restart_count >= limit =>
             {
                 return ExitAction::Fail(failure.with_prefix(&format!(
                     "`on-failure:{limit}` allows no further restart, and "
                 )));
             }
-            (Some(failure), _) => failure.text,
+            (Some(failure), _) => {
+                service.restart_count += 1;
+                failure.text
+            }
         };
         service.failure_count += 1;
         service.streak = Some(FailureStreak::after_failure(streak, env.now(), uptime_ns, &text));
@@ -167,7 +243,10 @@ impl Supervisor {
     /// Forgets the restarts that faults may have caused.
     pub fn on_faults_ended(&mut self) {
         for service in &mut self.services {
-            service.backoff_doublings = 0;
+            service.backoff_ns = 0;
+            if !service.spec.has_image {
+                service.restart_count = 0;
+            }
             service.failure_count = 0;
             service.is_periodic = false;
         }
@@ -216,8 +295,10 @@ impl Supervisor {
 
 impl Service {
     fn restart(&mut self, uptime_ns: Time) -> ExitAction {
-        let doublings = if uptime_ns < BACKOFF_RESET_NS { self.backoff_doublings } else { 0 };
-        self.backoff_doublings = (doublings + 1).min(BACKOFF_DOUBLINGS_MAX);
-        ExitAction::RestartAfter(BACKOFF_MIN_NS << doublings)
+        let last_ns = if uptime_ns < BACKOFF_RESET_NS { self.backoff_ns } else { 0 };
+        let max_ns = if self.spec.has_image { CONTAINER_BACKOFF_MAX_NS } else { BACKOFF_MAX_NS };
+        self.backoff_ns = (2 * last_ns).clamp(BACKOFF_MIN_NS, max_ns);
+        self.is_backing_off = true;
+        ExitAction::RestartAfter(self.backoff_ns)
     }
 }

@@ -33,15 +33,17 @@ use crate::tracer::write_tracker::WriteTracker;
 use shadow::{Shadow, ShadowMappings};
 
 const COLLECTION_INTERVAL: Duration = Duration::from_millis(100);
+/// Stores to a tmpfs are collected when the file is read, so only its unused shadows have to be found.
+/// That costs a millisecond for each process, which would be most of what an idle PostgreSQL costs.
+const TMPFS_INTERVALS_PER_COLLECTION: u64 = 100;
 /// Each shadow is an open file of the simulator. At this number, and each time that it doubles, the
 /// unused ones are closed immediately.
 const MANY_SHADOWS: usize = 64;
 
-/// The shadows of a host's mapped files.
+/// The shadows of the mapped files on a kernel.
 #[derive(Default)]
 pub struct Mappings {
     shadows: RefCell<BTreeMap<NodeId, Rc<Shadow>>>,
-    is_collector_running: Cell<bool>,
     /// Increases when a mapping may have gained pages that need [`guards`].
     layout_version: Cell<u64>,
 }
@@ -75,6 +77,9 @@ impl Mappings {
         }
         let shadow =
             self.shadow(file.node()).map_or_else(|| self.create_shadow(&ctx.machine, file), Ok)?;
+        if !ctx.machine.vfs.is_collector_running.replace(true) {
+            ctx.machine.tasks.spawn_detached(collect_periodically(ctx.machine.clone()));
+        }
         let path = path_for_tracees(&shadow.memory);
         let address = map_memory_file(ctx, &shadow.memory, request)?;
         ctx.process().address_space().has_mapped_shadow.set(true);
@@ -100,9 +105,6 @@ impl Mappings {
         }
         let shadow = Rc::new(Shadow::new(file.handle.clone())?);
         self.shadows.borrow_mut().insert(file.node().id(), shadow.clone());
-        if !self.is_collector_running.replace(true) {
-            machine.tasks.spawn_detached(collect_periodically(machine.clone()));
-        }
         Ok(shadow)
     }
 
@@ -223,7 +225,7 @@ impl Mappings {
             unmapped_bytes -= part.end.saturating_sub(part.start);
             let is_synced = is_synchronous && !part.is_empty() && mapping.is_shared();
             if let Some(shadow) = is_synced.then(|| self.shadow_of(&mapping)).flatten() {
-                let node = &shadow.handle.node;
+                let node = &ctx.machine.vfs.with_own_device(&shadow.handle.node);
                 regular::sync_range(
                     ctx,
                     node,
@@ -242,13 +244,18 @@ impl Mappings {
 async fn collect_periodically(machine: Rc<Machine>) {
     let mappings = &machine.vfs.mappings;
     let mut last_turns = 0;
+    let mut interval_count = 0;
     while !mappings.shadows.borrow().is_empty() {
         machine.clocks.host.sleep(COLLECTION_INTERVAL).await;
-        if std::mem::replace(&mut last_turns, machine.turns.get()) != machine.turns.get() {
+        interval_count += 1;
+        let is_due = interval_count % TMPFS_INTERVALS_PER_COLLECTION == 0
+            || mappings.shadows.borrow().values().any(|it| it.handle.node.mount.device.is_some());
+        if is_due && std::mem::replace(&mut last_turns, machine.turns.get()) != machine.turns.get()
+        {
             let mapped = ShadowMappings::of(&machine);
             mappings.drop_unmapped_among(&mapped);
             mappings.collect_on_disk_among(&mapped);
         }
     }
-    mappings.is_collector_running.set(false);
+    machine.vfs.is_collector_running.set(false);
 }

@@ -35,7 +35,7 @@ pub fn mapped_shadows(process: &Process) -> impl Iterator<Item = Mapping> + use<
     shadows.into_iter()
 }
 
-/// The mappings of shadows on a host, while none of its threads runs. Reading them takes a
+/// The mappings of shadows on a kernel, while none of its threads runs. Reading them takes a
 /// millisecond for a large process, so it is done at most once, and only if they are needed.
 pub struct ShadowMappings<'a> {
     machine: &'a Machine,
@@ -52,7 +52,8 @@ impl ShadowMappings<'_> {
             mapped_shadows(&process).map(move |mapping| (process.clone(), mapping))
         };
         self.all.get_or_init(|| {
-            self.machine.live_processes().into_iter().flat_map(with_owner).collect()
+            let machines = self.machine.vfs.kernel.machines();
+            machines.iter().flat_map(|it| it.live_processes()).flat_map(with_owner).collect()
         })
     }
 }
@@ -60,7 +61,8 @@ impl ShadowMappings<'_> {
 /// A shared mapping.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct View {
-    address_space: u64,
+    /// The ids of address spaces repeat in other containers, unlike the pids of the real machine.
+    address_space: (i32, u64),
     address: u64,
     offset: u64,
     len: u64,
@@ -177,7 +179,7 @@ impl Shadow {
             let tracker = space.write_tracker.borrow();
             let Range { start, end } = mapping.range;
             let view = View {
-                address_space: space.id,
+                address_space: (process.host_pid, space.id),
                 address: start,
                 offset: mapping.offset,
                 len: end - start,

@@ -8,6 +8,7 @@
 
 mod periods;
 mod repeating;
+mod requests;
 mod retry_hints;
 mod triggers;
 
@@ -22,11 +23,12 @@ use periods::FaultPeriods;
 pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
 use repeating::RepeatingFaults;
+use requests::RequestTriggers;
 pub use retry_hints::{RetryOverride, RetryOverrides};
-pub(crate) use triggers::Countdown;
 pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
 pub use triggers::EACH_OCCURRENCE;
+pub(crate) use triggers::{Countdown, NodeSet};
 
 /// The faults of scripts are not in the plan, and have the indices from this one on.
 const FIRST_SCRIPTED_ENTRY: usize = 1 << 62;
@@ -44,6 +46,11 @@ pub(crate) struct Faults {
     pre_branch_streams: BTreeMap<usize, RandomStreams>,
     repeating: RepeatingFaults,
     pub disk_triggers: DiskTriggers,
+    pub request_triggers: RequestTriggers,
+    /// The nodes that run third-party software, which get fewer faults.
+    pub third_party_nodes: NodeSet,
+    /// While a fault extends the load phase, the time at which such a fault last acted.
+    pub unchanged_since: Option<Time>,
     pub periods: FaultPeriods,
     corruption_budgets: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
@@ -69,6 +76,12 @@ impl Faults {
             injected_bugs,
             ..Faults::default()
         }
+    }
+
+    /// Prevents the triggers that wait for disks or requests from firing.
+    pub fn disable_triggers(&mut self) {
+        self.disk_triggers.disable_all();
+        self.request_triggers.disable_all();
     }
 
     /// Resizes the effect counters, so that tests can use entries that are not in the plan.

@@ -29,6 +29,11 @@ impl FaultPeriods {
         self.periods.first().map(|period| period.start)
     }
 
+    /// Whether any fault has been active at or after `time`.
+    pub fn has_any_since(&self, time: Time) -> bool {
+        self.periods.last().is_some_and(|period| period.end >= time)
+    }
+
     /// In order, with overlapping faults joined. The last ends at `Time::MAX` while a fault is active.
     pub fn as_slice(&self) -> &[Range<Time>] {
         &self.periods

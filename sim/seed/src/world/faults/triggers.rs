@@ -16,13 +16,36 @@
 
 use crate::Time;
 
+/// A set of nodes. A cluster has at most 64.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NodeSet(u64);
+
+impl NodeSet {
+    #[inline]
+    pub fn contains(self, host: usize) -> bool {
+        host < u64::BITS as usize && self.0 >> host & 1 == 1
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl FromIterator<usize> for NodeSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(nodes: I) -> NodeSet {
+        NodeSet(nodes.into_iter().fold(0, |bits, node| bits | 1 << node))
+    }
+}
+
 /// Counts the occurrences that a planned fault waits for.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Countdown {
     /// The index of the fault in the plan.
     pub plan_entry: usize,
     /// The host on which they must occur, or `None` for any host.
     pub on: Option<usize>,
+    /// The nodes on which they do not count.
+    pub ignored: NodeSet,
     /// The number of occurrences left until the fault fires. `EACH_OCCURRENCE` is never
     /// decremented.
     pub left: u64,
@@ -36,7 +59,7 @@ pub const EACH_OCCURRENCE: u64 = u64::MAX;
 impl Countdown {
     /// Counts an occurrence. Returns whether the fault fires now.
     pub(crate) fn count_occurrence(&mut self, host: usize) -> bool {
-        if self.left == 0 || self.on.is_some_and(|on| on != host) {
+        if self.left == 0 || self.on.is_some_and(|on| on != host) || self.ignored.contains(host) {
             return false;
         }
         if self.left != EACH_OCCURRENCE {
@@ -148,15 +171,15 @@ mod tests {
         let mut triggers = DiskTriggers::default();
         triggers.add(
             DiskEvent::named("synced").unwrap(),
-            Countdown { plan_entry: 0, on: None, left: 2, after: 7 },
+            Countdown { plan_entry: 0, on: None, left: 2, after: 7, ..Countdown::default() },
         );
         triggers.add(
             DiskEvent::named("synced").unwrap(),
-            Countdown { plan_entry: 1, on: Some(1), left: 1, after: 7 },
+            Countdown { plan_entry: 1, on: Some(1), left: 1, after: 7, ..Countdown::default() },
         );
         triggers.add(
             DiskEvent::named("renamed").unwrap(),
-            Countdown { plan_entry: 2, on: None, left: 1, after: 7 },
+            Countdown { plan_entry: 2, on: None, left: 1, after: 7, ..Countdown::default() },
         );
         assert_eq!(triggers.fire_matching(DiskEvent::DirSynced, 0), []);
         assert_eq!(triggers.fire_matching(DiskEvent::FileSynced, 0), []);

@@ -23,6 +23,7 @@ mod per_link;
 mod reader;
 mod receive;
 mod replay;
+mod requests;
 mod retransmit;
 mod send;
 mod sites;

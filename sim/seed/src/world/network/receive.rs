@@ -86,7 +86,9 @@ impl Network {
                 {
                     env.scheduler.schedule_in(0, EngineEvent::LeaderGuessed { host: e.host });
                 }
-                if env.sites.watches(e.host) {
+                if env.faults.request_triggers.are_in_scenario && env.hosts.is_node(e.peer_host) {
+                    self.on_message_of_service(env, end, &body);
+                } else if env.sites.watches(e.host) {
                     self.visit_receive_site(env, end, bytes);
                 }
                 let sender = self.endpoints[end].peer_endpoint;

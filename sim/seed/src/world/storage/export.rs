@@ -25,7 +25,8 @@ impl Storage {
     /// Does nothing unless the run has a probe.
     pub(crate) fn export_to_probe(&self, env: &Env) {
         let Some(probe) = probe(env) else { return };
-        for (host, disk) in self.disks.iter().enumerate() {
+        for host in 0..env.hosts.len() {
+            let disk = &self.disks[host];
             let mut durable = disk.files().durable_copy();
             durable.reveal_damage(DamageOnset::PowerLoss);
             let files = match disk.linux_file_system() {

@@ -16,6 +16,7 @@ mod linux_io;
 mod locks;
 mod losses;
 mod node_io;
+mod sharing;
 mod sites;
 mod tearing;
 mod tracing;
@@ -25,6 +26,7 @@ mod writeback;
 use filesystem::{SyncRequest, SyncScope};
 use host::Rng;
 use host::backend::{OpOutput, Ticket};
+use host::internal::services::ServiceSpec;
 use host::unit::nanos;
 
 use super::env::Env;
@@ -39,6 +41,7 @@ pub(crate) use disk::{DiskImage, PowerLossSpec};
 use disk::{HostDisk, PowerLossOutcome};
 pub use io_effect::{AfterFailedFsync, IoEffect, IoFaultKind};
 use locks::FileLocks;
+use sharing::Disks;
 pub(crate) use tearing::TornWriteParams;
 use volumes::DeviceTable;
 
@@ -57,8 +60,7 @@ struct AwaitedSync {
 #[derive(Default)]
 pub(crate) struct Storage {
     params: DiskParams,
-    /// Indexed by host.
-    disks: Vec<HostDisk>,
+    disks: Disks,
     device_table: DeviceTable,
     locks: FileLocks,
     /// The last id of a file handle or a device job.
@@ -79,8 +81,24 @@ impl Storage {
             writeback_after_ns: nanos(hardware.writeback_after),
         };
         let disk = |host| HostDisk::new(env, host, &params);
-        let disks = (0..env.hosts.len()).map(disk).collect();
+        let disks = Disks::new((0..env.hosts.len()).map(disk).collect());
         Storage { params, disks, device_table: DeviceTable::new(env), ..Storage::default() }
+    }
+
+    /// Puts the hosts that share a volume on one disk.
+    pub fn share_disks(&mut self, specs: &[ServiceSpec]) {
+        self.disks.share(specs);
+        (0..specs.len()).for_each(|it| self.device_table.share(it, self.disks.owner_of(it)));
+    }
+
+    /// The hosts that use the disk of `host`, in order.
+    pub fn hosts_on_disk_of(&self, host: usize) -> Vec<usize> {
+        self.disks.users_of(host)
+    }
+
+    /// The first of those. Reports know the disk by its name.
+    pub fn disk_owner_of(&self, host: usize) -> usize {
+        self.disks.owner_of(host)
     }
 
     pub fn disk(&self, host: usize) -> &HostDisk {
@@ -128,7 +146,7 @@ impl Storage {
         let transfer_ns = self.params.device_write_demand(bytes) - self.params.op_ns;
         let service = [(Wait::DiskWrite, transfer_ns), (Wait::Fsync, demand - transfer_ns)];
         disk.trace_service(env, ticket, file, service);
-        disk.visit_sync_site(env, &scope, SiteKind::Fsync);
+        disk.visit_sync_site(env, host, &scope, SiteKind::Fsync);
         env.notify_disk_triggers(DiskEvent::Syncing, host);
         let request = disk.files().begin_sync(scope);
         let kind = DeviceJobKind::Sync { ticket, request, returns_error };
@@ -207,7 +225,7 @@ impl Storage {
         let scope = request.scope.clone();
         let has_succeeded = self.disks[host].finish_sync(env, request, true);
         if has_succeeded {
-            self.disks[host].visit_sync_site(env, &scope, SiteKind::Fsynced);
+            self.disks[host].visit_sync_site(env, host, &scope, SiteKind::Fsynced);
             let event = if is_directory { DiskEvent::DirSynced } else { DiskEvent::FileSynced };
             env.notify_disk_triggers(event, host);
         }
@@ -225,7 +243,7 @@ impl Storage {
         self.disks[host].report_usage(env);
     }
 
-    /// Cuts the power of a host that has no process. See [`HostDisk::lose_power`].
+    /// Cuts the power of a disk whose hosts have no process. See [`HostDisk::lose_power`].
     pub(super) fn lose_power(
         &mut self,
         env: &mut Env,
@@ -233,7 +251,7 @@ impl Storage {
         rng: &mut Rng,
         spec: PowerLossSpec<'_>,
     ) -> PowerLossOutcome {
-        self.drop_jobs(env, host);
+        self.disks.users_of(host).into_iter().for_each(|user| self.drop_jobs(env, user));
         let outcome = self.disks[host].lose_power(env, rng, spec);
         self.disks[host].report_usage(env);
         outcome

@@ -9,27 +9,41 @@ use crate::site::{SiteKind, push_path};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
 
+/// Several hosts may use a disk, so each visit names its `host`.
 impl HostDisk {
     #[inline]
-    pub(super) fn visit_write_site(&self, env: &mut Env, file: FileNo) {
-        if env.sites.watches(self.host) {
-            self.visit_file_site(env, SiteKind::Write, "write", Some(file));
+    pub(super) fn visit_write_site(&self, env: &mut Env, host: usize, file: FileNo) {
+        if env.sites.watches(host) {
+            self.visit_file_site(env, host, SiteKind::Write, "write", Some(file));
         }
     }
 
     #[inline]
-    pub(super) fn visit_sync_site(&self, env: &mut Env, scope: &SyncScope, kind: SiteKind) {
-        if env.sites.watches(self.host) {
+    pub(super) fn visit_sync_site(
+        &self,
+        env: &mut Env,
+        host: usize,
+        scope: &SyncScope,
+        kind: SiteKind,
+    ) {
+        if env.sites.watches(host) {
             let verb = if kind == SiteKind::Fsync { "fsync" } else { "fsynced" };
-            self.visit_file_site(env, kind, verb, scope.inode());
+            self.visit_file_site(env, host, kind, verb, scope.inode());
         }
     }
 
-    fn visit_file_site(&self, env: &mut Env, kind: SiteKind, verb: &str, file: Option<FileNo>) {
+    fn visit_file_site(
+        &self,
+        env: &mut Env,
+        host: usize,
+        kind: SiteKind,
+        verb: &str,
+        file: Option<FileNo>,
+    ) {
         let files = self.files();
         let write = file.and_then(|file| files.pending_write(file));
         let can_tear = kind != SiteKind::Fsynced && write == Some(PendingWrite::TearableAppend);
-        let visit = Visit { host: self.host, kind, has_unsynced: files.has_unsynced(), can_tear };
+        let visit = Visit { host, kind, has_unsynced: files.has_unsynced(), can_tear };
         let write = write.map(|write| match write {
             PendingWrite::Append => "append",
             PendingWrite::TearableAppend => "append across blocks",
@@ -56,10 +70,10 @@ impl HostDisk {
 
     /// The message may acknowledge the pending change.
     #[cold]
-    pub fn visit_send_site(&self, env: &mut Env, to_host: usize) {
+    pub fn visit_send_site(&self, env: &mut Env, host: usize, to_host: usize) {
         let Some((verb, path)) = self.files().newest_pending_change() else { return };
         let receiver = if env.hosts.is_node(to_host) { "a server" } else { "a client" };
-        let visit = Visit { has_unsynced: true, ..Visit::new(self.host, SiteKind::Send) };
+        let visit = Visit { has_unsynced: true, ..Visit::new(host, SiteKind::Send) };
         env.visit_site(visit, |name| {
             name.extend(["send to ", receiver, " (unsynced: ", verb, " "]);
             push_path(name, &path);
@@ -68,14 +82,14 @@ impl HostDisk {
     }
 
     /// Visits the site of the last change to metadata, unless it has been visited.
-    pub(super) fn visit_metadata_site(&mut self, env: &mut Env) {
-        let change = env.sites.watches(self.host).then(|| self.files().last_metadata_change());
+    pub(super) fn visit_metadata_site(&mut self, env: &mut Env, host: usize) {
+        let change = env.sites.watches(host).then(|| self.files().last_metadata_change());
         let Some(change) = change.flatten().filter(|it| it.id != self.last_visited_operation)
         else {
             return;
         };
         self.last_visited_operation = change.id;
-        let visit = Visit { has_unsynced: true, ..Visit::new(self.host, SiteKind::Metadata) };
+        let visit = Visit { has_unsynced: true, ..Visit::new(host, SiteKind::Metadata) };
         env.visit_site(visit, |name| {
             name.push_str(change.verb);
             name.push(' ');

@@ -68,6 +68,11 @@ impl DeviceTable {
         self.device_by_file.insert((host, file), *device);
     }
 
+    /// Gives `host` the first device of `owner`.
+    pub fn share(&mut self, host: usize, owner: usize) {
+        self.first_devices[host] = self.first_devices[owner];
+    }
+
     pub fn first_device(&self, host: usize) -> usize {
         self.first_devices[host]
     }

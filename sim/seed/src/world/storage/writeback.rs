@@ -30,7 +30,7 @@ impl Storage {
     ) -> Ticket {
         env.add_to_digest("write", file, bytes);
         let disk = &mut self.disks[host];
-        disk.visit_write_site(env, file);
+        disk.visit_write_site(env, host, file);
         let is_throttled = disk.add_dirty(env, file, bytes, class);
         let ticket = env.scheduler.open_request(host, WaitReason::Disk);
         if is_throttled {
@@ -89,7 +89,7 @@ impl Storage {
     /// Schedules a journal commit for a change to metadata, if the file system has a journal.
     pub fn on_metadata_change(&mut self, env: &mut Env, host: usize) {
         let disk = &mut self.disks[host];
-        disk.visit_metadata_site(env);
+        disk.visit_metadata_site(env, host);
         disk.report_usage(env);
         let Some(interval) = disk.model().commit_interval() else { return };
         if disk.commit_due.is_none() && persistence(&disk.files()).has_pending_metadata() {

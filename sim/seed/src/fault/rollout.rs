@@ -1,0 +1,43 @@
+//! Fault actions that replace a host's program, and wait for the new one.
+
+use host::NoteKind;
+use host::internal::services::Deployment;
+
+use super::control::FaultControl;
+
+#[doc(hidden)]
+impl FaultControl<'_> {
+    pub fn deployment(&self, host: usize) -> Deployment {
+        self.world.supervisor.deployment(host)
+    }
+
+    /// Changes what the host runs from its next start on.
+    pub fn deploy(&mut self, host: usize, deployment: Deployment) {
+        self.world.supervisor.deploy(host, deployment);
+    }
+
+    /// Returns the clients to their usual pace, because something is about to happen.
+    pub fn rouse_clients(&mut self) {
+        let now = self.world.now();
+        self.world.env.faults.unchanged_since.iter_mut().for_each(|since| *since = now);
+    }
+
+    pub fn is_running(&self, host: usize) -> bool {
+        self.world.env.hosts[host].has_process()
+    }
+
+    /// Whether the host is ready or, if it is a job, has completed.
+    pub fn has_started_up(&self, host: usize) -> bool {
+        self.world.supervisor.has_started_up(&self.world.env, host)
+    }
+
+    /// Ends the fault after this action, whatever its `lasts`.
+    pub fn finish(&mut self) {
+        self.has_finished = true;
+    }
+
+    /// Tells the report what the fault has left untested.
+    pub fn note_unchecked(&mut self, text: &str) {
+        self.world.env.add_note("", NoteKind::Unchecked, text, None);
+    }
+}
