@@ -1,11 +1,12 @@
 //! Runs the commands of an Antithesis test template on the hosts whose images have them.
 //!
 //! One `first_` command runs before the faults, the drivers and `anytime_` commands under them, and one
-//! `eventually_` or `finally_` command ends the run. Each has the assertion that it exits with 0. The
-//! client only schedules them, from the stream `template`, and no fault affects it.
+//! `eventually_` or `finally_` command ends the run. Each has the assertion that it exits with 0, and
+//! one that has not got that far under the faults must do so after them. The client only schedules them, from the stream `template`, and no fault affects it.
 
 mod template;
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -59,7 +60,8 @@ struct State {
     running: Vec<(u64, Command, TestCommand)>,
     start_count: u64,
     has_started_driver: bool,
-    has_completed_driver: bool,
+    /// The names of the commands that have exited by themselves.
+    completed: BTreeSet<String>,
     has_killed_command: bool,
 }
 
@@ -82,7 +84,7 @@ impl State {
             let Some(end) = process.end() else { return true };
             self.has_killed_command |= end == CommandEnd::Killed;
             if end != CommandEnd::Killed {
-                self.has_completed_driver |= command.kind.is_driver();
+                self.completed.insert(command.name.clone());
                 completion_goal(command)
                     .into_iter()
                     .for_each(|assertion| client.host.emit(AssertionEvent::Held { assertion }));
@@ -158,12 +160,48 @@ impl TemplateRun {
     /// Waits for the running commands. One that does not exit although there are no faults is stuck.
     async fn wait_for_commands(&self, client: &Client) {
         if !self.wait_until(client, || lock(&self.state).reap(client).is_empty()).await {
-            let what = format!("no exit within {} (`within`)", show_duration(self.params.within));
-            let state = lock(&self.state);
-            state
-                .running
-                .first()
-                .inspect(|(_, command, process)| report_failure(client, command, process, &what));
+            self.report_stuck_command(client, None);
+        }
+    }
+
+    /// Lets each command of the load phase exit once. Otherwise one that is longer than the load would
+    /// never get to its own checks.
+    async fn complete_each_command(&self, client: &Client) {
+        let commands = lock(&self.state).selection.commands.clone();
+        for command in commands.iter().filter(|it| it.kind.runs_under_faults()) {
+            let is_over = || {
+                let state = &mut *lock(&self.state);
+                let running = state.reap(client);
+                if state.completed.contains(&command.name) {
+                    return true;
+                }
+                if state.running.iter().any(|(_, it, _)| it.name == command.name) {
+                    return false;
+                }
+                if command.kind == Kind::Singleton && state.has_started_driver {
+                    let text = format!("the end of {}, which a fault killed", command.name);
+                    client.host.note(NoteKind::Unchecked, &text);
+                    return true;
+                }
+                if client.is_cluster_ready() && state.selection.admits(command.kind, &running) {
+                    state.start(client, command);
+                }
+                false
+            };
+            if !self.wait_until(client, is_over).await {
+                return self.report_stuck_command(client, Some(command));
+            }
+        }
+    }
+
+    /// Reports a run of `awaited`, or else the oldest command, which keeps that from starting.
+    fn report_stuck_command(&self, client: &Client, awaited: Option<&Command>) {
+        let what = format!("no exit within {} (`within`)", show_duration(self.params.within));
+        let running = &lock(&self.state).running;
+        let named =
+            running.iter().find(|(_, it, _)| awaited.is_some_and(|other| other.name == it.name));
+        if let Some((_, command, process)) = named.or(running.first()) {
+            report_failure(client, command, process, &what);
         }
     }
 
@@ -274,7 +312,7 @@ impl WorkloadRun for TemplateRun {
                         state.start(&client, &command);
                     }
                 }
-                client.host.clock().sleep(sample_duration(self.params.think, &mut rng)).await;
+                client.think(sample_duration(self.params.think, &mut rng)).await;
             }
         })
     }
@@ -301,12 +339,7 @@ impl WorkloadRun for TemplateRun {
                     .choose(may_run, &mut rng)
                     .filter(|_| state.has_started_driver || !state.selection.has(Kind::is_driver))
             };
-            // Otherwise a driver that is longer than the load would never get to its own checks.
-            self.wait_until(&client, || {
-                let state = &mut *lock(&self.state);
-                !state.reap(&client).into_iter().any(Kind::is_driver) || state.has_completed_driver
-            })
-            .await;
+            self.complete_each_command(&client).await;
             let mut last = choose_last();
             if last.as_ref().is_some_and(|command| command.kind == Kind::Eventually) {
                 lock(&self.state).running.iter().for_each(|(_, _, process)| process.kill());

@@ -195,7 +195,7 @@ impl ClientProgramLoad {
         let exit = match self.prepare_launch(client, phase, op) {
             Ok(mut launch) => {
                 launch.record_contacts(&lock(&transcript).contacts);
-                run_with_listener(client.host.clone(), launch, listener).await
+                client.throttle(run_with_listener(client.host.clone(), launch, listener)).await
             }
             Err(why) => Err(std::io::Error::other(why)),
         };
@@ -303,7 +303,7 @@ impl WorkloadRun for ClientProgramLoad {
                 }
                 let pause = sample_duration(self.params.think, &mut client.host.rng("load", run));
                 let pause = if client.is_soaking() { pause.max(SOAK_PAUSE) } else { pause };
-                client.host.clock().sleep(pause).await;
+                client.think(pause).await;
             }
         })
     }

@@ -144,7 +144,7 @@ impl<'a> ClientLoad<'a> {
             if number % WRITES_AWAY_MAX == 0 {
                 host = 0;
             }
-            client.host.clock().sleep(mix.align_pause(step.pause, self.elapsed())).await;
+            client.think(mix.align_pause(step.pause, self.elapsed())).await;
         }
         self.active_writer_count.fetch_sub(1, Ordering::Relaxed);
     }
@@ -263,7 +263,7 @@ impl<'a> ClientLoad<'a> {
             let mut rng = client.host.rng("reader", op);
             let is_gap = self.mix.gap.contains(&self.elapsed());
             let speedup = if is_gap { GAP_READ_SPEEDUP } else { 1 };
-            client.host.clock().sleep(sample_duration(pause, &mut rng) / speedup).await;
+            client.think(sample_duration(pause, &mut rng) / speedup).await;
             load.pause_for_burst(client).await;
             if client.is_soaking() || self.active_writer_count.load(Ordering::Relaxed) == 0 {
                 return;
