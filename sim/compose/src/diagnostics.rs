@@ -1,4 +1,4 @@
-//! Collects errors, notes and ignored keys, so that the user sees all of them in one run.
+//! Collects errors, notes and unmodelled keys, so that the user sees all of them in one run.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::limits::Budget;
 pub(crate) struct Diagnostics {
     errors: IndexSet<String>,
     pub notes: IndexSet<String>,
-    pub ignored_keys: BTreeSet<String>,
+    pub unmodelled_keys: BTreeSet<String>,
     pub budget: Budget,
 }
 
@@ -22,6 +22,11 @@ impl Diagnostics {
 
     pub fn note(&mut self, note: impl ToString) {
         self.notes.insert(note.to_string());
+    }
+
+    /// Records a key that may matter in Docker, but has no effect in a simulation.
+    pub fn not_modelled(&mut self, key: impl Into<String>) {
+        self.unmodelled_keys.insert(key.into());
     }
 
     /// Records the error, if any, and continues with a default value.

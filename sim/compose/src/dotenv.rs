@@ -42,7 +42,7 @@ pub(crate) fn read(
     variables: &mut Variables,
     diagnostics: &mut Diagnostics,
 ) -> Result<()> {
-    let text = diagnostics.budget.read(path)?;
+    let text = diagnostics.budget.read_lossy(path)?;
     let mut remaining = text.trim_start();
     while !remaining.is_empty() {
         if remaining.starts_with('#') {

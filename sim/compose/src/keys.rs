@@ -1,4 +1,4 @@
-//! Classifies the keys of the compose specification as supported, ignored or refused.
+//! Classifies the keys of the compose specification as accepted, not modelled or refused.
 
 use crate::diagnostics::Diagnostics;
 use crate::error::suggest;
@@ -6,13 +6,14 @@ use crate::node::{Node, Value};
 
 /// The keys of one kind of mapping. Lists of names are separated by whitespace.
 pub(crate) struct KeySet {
-    /// Precedes a key in the list of ignored keys.
+    /// Precedes a key in the list of unmodelled keys.
     prefix: &'static str,
-    supported: &'static str,
-    /// Their values are not validated.
-    ignored: &'static str,
+    /// The keys that are simulated, and those that no container could notice, such as labels.
+    accepted: &'static str,
+    /// The keys that a verdict names. Their values are not validated.
+    unmodelled: &'static str,
     refused: &'static [Refusal],
-    /// Supported keys whose value is a mapping.
+    /// Accepted keys whose value is a mapping.
     nested: &'static [(&'static str, KeySet)],
 }
 
@@ -20,11 +21,13 @@ struct Refusal {
     keys: &'static str,
     /// The values that the simulation satisfies anyway. An empty value is always accepted.
     accepted_values: &'static str,
+    /// The values that seldom matter to a service.
+    unmodelled_values: &'static str,
     advice: &'static str,
 }
 
-const fn keys(prefix: &'static str, supported: &'static str, ignored: &'static str) -> KeySet {
-    KeySet { prefix, supported, ignored, refused: &[], nested: &[] }
+const fn keys(prefix: &'static str, accepted: &'static str, unmodelled: &'static str) -> KeySet {
+    KeySet { prefix, accepted, unmodelled, refused: &[], nested: &[] }
 }
 
 const fn refuse(
@@ -32,50 +35,48 @@ const fn refuse(
     accepted_values: &'static str,
     advice: &'static str,
 ) -> Refusal {
-    Refusal { keys, accepted_values, advice }
+    Refusal { keys, accepted_values, unmodelled_values: "", advice }
 }
 
 pub(crate) const TOP_LEVEL: KeySet =
-    keys("", "name include services volumes secrets configs", "version networks models");
+    keys("", "name include services volumes secrets configs version networks", "models");
 pub(crate) const INCLUDE: KeySet = keys("include.", "path env_file project_directory", "");
 pub(crate) const EXTENDS: KeySet = keys("extends.", "service file", "");
 pub(crate) const ENV_FILE: KeySet = keys("env_file.", "path required format", "");
 pub(crate) const DEPENDENCY: KeySet = keys("depends_on.", "condition required", "restart");
 pub(crate) const PORT: KeySet =
-    keys("ports.", "target protocol", "name mode host_ip published app_protocol");
+    keys("ports.", "target protocol name mode host_ip published app_protocol", "");
 pub(crate) const NETWORK: KeySet = keys(
     "networks.",
-    "aliases",
-    "ipv4_address ipv6_address interface_name link_local_ips mac_address driver_opts priority \
-     gw_priority",
+    "aliases ipv4_address priority gw_priority",
+    "ipv6_address interface_name link_local_ips mac_address driver_opts",
 );
 
 pub(crate) const SERVICE: KeySet = KeySet {
     prefix: "",
-    supported: "build command configs container_name depends_on entrypoint env_file environment \
-        expose extends hostname image init links networks ports profiles restart scale secrets \
-        read_only stdin_open stop_grace_period stop_signal tmpfs user volumes working_dir",
-    ignored: "annotations attach blkio_config cap_add cap_drop cgroup cgroup_parent cpu_count \
-        cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset \
-        develop device_cgroup_rules dns dns_opt isolation label_file labels logging mac_address \
-        mem_limit mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj \
-        pids_limit privileged pull_policy pull_refresh_after security_opt shm_size \
-        storage_opt tty ulimits userns_mode",
+    accepted: "annotations attach build command configs container_name depends_on develop \
+        entrypoint env_file environment expose extends extra_hosts group_add hostname image init \
+        isolation label_file labels links logging network_mode networks ports profiles \
+        pull_policy pull_refresh_after read_only restart scale secrets shm_size stdin_open \
+        stop_grace_period stop_signal tmpfs user volumes volumes_from working_dir",
+    unmodelled: "blkio_config cap_add cap_drop cgroup cgroup_parent cpu_count cpu_percent \
+        cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset \
+        device_cgroup_rules dns dns_opt dns_search domainname mac_address mem_limit \
+        mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj pids_limit \
+        privileged security_opt storage_opt sysctls tty ulimits userns_mode",
     refused: &[
-        refuse("network_mode", "bridge default", "remove it and connect to services by name"),
-        refuse("pid ipc uts", "private shareable", "each service is a separate host, so remove it"),
-        refuse("volumes_from", "", "each service has its own disk, so list its `volumes`"),
-        refuse("sysctls", "", "the simulated kernel has fixed settings, so remove it"),
+        Refusal {
+            unmodelled_values: "host",
+            ..refuse("pid ipc uts", "private shareable", "each service has its own, so remove it")
+        },
         refuse("devices gpus", "", NO_DEVICES),
-        refuse("extra_hosts external_links", "", "add each host as a service or a network alias"),
-        refuse("dns_search domainname", "", "add the full names as network aliases"),
+        refuse("external_links", "", "add each container as a service"),
         refuse(
             "platform",
             "linux amd64 linux/amd64 linux/x86_64 linux/amd64/v1 linux/amd64/v2",
             "use a linux/amd64 image",
         ),
         refuse("runtime", "runc crun io.containerd.runc.v2", "use an image that runs with runc"),
-        refuse("group_add", "", "use `user: USER:GROUP` or the image's /etc/group"),
         refuse("pre_start post_start pre_stop", "", "run the command from the entrypoint"),
         refuse(
             "provider models use_api_socket credential_spec",
@@ -89,20 +90,21 @@ pub(crate) const SERVICE: KeySet = KeySet {
 const NO_DEVICES: &str = "a simulated host has no real devices, so remove it";
 
 const HEALTHCHECK: KeySet =
-    keys("healthcheck.", "test disable interval timeout retries start_period", "start_interval");
+    keys("healthcheck.", "test disable interval timeout retries start_period start_interval", "");
 
+/// Only Swarm reads most of these.
 const DEPLOY: KeySet = KeySet {
     nested: &[
         (
             "restart_policy",
-            keys("deploy.restart_policy.", "condition max_attempts", "delay window"),
+            keys("deploy.restart_policy.", "condition max_attempts delay window", ""),
         ),
         ("resources", RESOURCES),
     ],
     ..keys(
         "deploy.",
-        "replicas",
-        "mode endpoint_mode labels rollback_config update_config placement",
+        "replicas mode endpoint_mode labels rollback_config update_config placement",
+        "",
     )
 };
 
@@ -116,57 +118,52 @@ const RESERVATIONS: KeySet = KeySet {
 
 pub(crate) const MOUNT: KeySet = KeySet {
     nested: &[
-        ("bind", keys("volumes.bind.", "create_host_path", "propagation recursive selinux")),
-        ("volume", VOLUME_OPTIONS),
+        ("bind", keys("volumes.bind.", "create_host_path propagation recursive selinux", "")),
+        ("volume", keys("volumes.volume.", "nocopy subpath labels", "")),
+        ("tmpfs", keys("volumes.tmpfs.", "size mode", "")),
     ],
-    ..keys("volumes.", "type source target read_only", "consistency tmpfs image")
-};
-
-const VOLUME_OPTIONS: KeySet = KeySet {
-    refused: &[
-        refuse("nocopy", "false", "remove `nocopy`, or bind an empty directory"),
-        refuse("subpath", "", "use a separate volume"),
-    ],
-    ..keys("volumes.volume.", "", "labels")
+    ..keys("volumes.", "type source target read_only consistency image", "")
 };
 
 pub(crate) const VOLUME_DEFINITION: KeySet = KeySet {
     refused: &[refuse("driver", "local", "use a local volume")],
-    ..keys("volumes.", "name external driver_opts", "labels")
+    ..keys("volumes.", "name external driver_opts labels", "")
 };
 
-/// Compose also ignores the owner and the mode of a secret or config that is a file.
-pub(crate) const SECRET: KeySet = keys("secrets.", "source target", "uid gid mode");
-pub(crate) const CONFIG: KeySet = KeySet { prefix: "configs.", ..SECRET };
+/// Compose ignores the owner and the mode of a secret or config that is a file.
+pub(crate) const FILE_REFERENCE: KeySet = keys("", "source target uid gid mode", "");
 
 /// The definition of a secret or a config.
 pub(crate) const FILE_DEFINITION: KeySet = KeySet {
     refused: &[refuse(
-        "content environment external driver driver_opts template_driver",
+        "external driver driver_opts template_driver",
         "false",
         "write the value to a file and name it with `file`",
     )],
-    ..keys("", "file name", "labels")
+    ..keys("", "file content environment name labels", "")
 };
 
 impl KeySet {
-    /// Records the ignored, refused and unknown keys of a mapping.
+    /// Records the unmodelled, refused and unknown keys of a mapping.
     pub fn check(&self, node: &Node, diagnostics: &mut Diagnostics) {
         if matches!(node.value, Value::Null) {
             return;
         }
         for (key, value) in diagnostics.recover(node.map().map(Some)).into_iter().flatten() {
-            if contains(self.ignored, key) {
-                diagnostics.ignored_keys.insert(format!("{}{key}", self.prefix));
+            if contains(self.unmodelled, key) {
+                if !value.is_empty() && value.as_str() != Some("false") {
+                    diagnostics.not_modelled(format!("{}{key}", self.prefix));
+                }
             } else if let Some((_, keys)) = self.nested.iter().find(|(name, _)| name == key) {
                 keys.check(value, diagnostics);
             } else if let Some(refusal) = self.refused.iter().find(|it| contains(it.keys, key)) {
-                if !value.is_empty()
-                    && !value.as_str().is_some_and(|it| contains(refusal.accepted_values, it))
-                {
+                let is_among = |values| value.as_str().is_some_and(|it| contains(values, it));
+                if is_among(refusal.unmodelled_values) {
+                    diagnostics.not_modelled(format!("{}{key}", self.prefix));
+                } else if !value.is_empty() && !is_among(refusal.accepted_values) {
                     diagnostics.error(value.error(format!("not supported; {}", refusal.advice)));
                 }
-            } else if !contains(self.supported, key) && !key.starts_with("x-") {
+            } else if !contains(self.accepted, key) && !key.starts_with("x-") {
                 let advice = suggest(key, self.names(), "remove it or prefix it with `x-`");
                 diagnostics.error(value.error(format!("unknown key; {advice}")));
             }
@@ -174,7 +171,7 @@ impl KeySet {
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
-        [self.supported, self.ignored]
+        [self.accepted, self.unmodelled]
             .into_iter()
             .chain(self.refused.iter().map(|refusal| refusal.keys))
             .chain(self.nested.iter().map(|(name, _)| *name))

@@ -1,7 +1,7 @@
 //! Loads compose files as `docker compose` does, for a simulated cluster.
 //!
-//! Each service becomes a host with its own disk on one flat network, and bind mounts are copied.
-//! A key that would behave differently there is an error. Keys without an effect are listed.
+//! A key without which a service could not work is an error. The other keys that a simulation
+//! does not model are listed.
 //!
 //! Each file is parsed, interpolated and normalised to the long syntax. Then `extends` and
 //! `include` are resolved, the files are merged, and the enabled services are converted.
@@ -10,6 +10,7 @@ mod diagnostics;
 mod discover;
 mod dotenv;
 mod error;
+mod file_mounts;
 mod files;
 mod interpolate;
 mod keys;
@@ -31,16 +32,25 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use error::Error;
-pub use model::{Condition, Healthcheck, Mount, MountSource, Project, Restart, Service};
+pub use model::{
+    Attachment, Condition, Dependency, HealthTiming, Healthcheck, Mount, MountSource, Ownership,
+    Project, Restart, Service,
+};
 
 /// Loads a project. `files` are merged in order, as with `docker compose -f`. A directory means its
 /// default compose file and override file.
 ///
 /// `environment` takes the place of the process's environment, and has precedence over `.env`.
 /// Both can set `COMPOSE_PROFILES`, `COMPOSE_PROJECT_NAME` and, for a directory, `COMPOSE_FILE`.
-pub fn load(files: &[PathBuf], environment: &BTreeMap<String, String>) -> Result<Project, Error> {
+///
+/// `scales` replaces the numbers of replicas, as `docker compose up --scale` does.
+pub fn load(
+    files: &[PathBuf],
+    environment: &BTreeMap<String, String>,
+    scales: &BTreeMap<String, u32>,
+) -> Result<Project, Error> {
     let mut diagnostics = diagnostics::Diagnostics::default();
     let inputs = discover::discover(files, environment, &mut diagnostics)?;
     let root = files::load(&inputs, &mut diagnostics)?;
-    project::convert(&root, &inputs, diagnostics)
+    project::convert(&root, &inputs, scales, diagnostics)
 }

@@ -1,24 +1,21 @@
 //! Replicas, restart policies and health checks.
 
-use std::time::Duration;
-
 use crate::error::Result;
 use crate::limits::MAX_REPLICAS;
-use crate::model::{Healthcheck, Restart};
+use crate::model::{HealthTiming, Healthcheck, Restart};
 use crate::node::Node;
 use crate::scalar::{boolean, count, duration};
 
-/// Docker's default for both the interval and the timeout of a health check.
-const DEFAULT_PERIOD: Duration = Duration::from_secs(30);
-const DEFAULT_RETRIES: u32 = 3;
-
-pub(crate) fn replicas(service: &Node) -> Result<u32> {
+/// `scale` replaces the number in the file.
+pub(crate) fn replicas(service: &Node, scale: Option<u32>) -> Result<u32> {
     let deployed = service.get("deploy").and_then(|deploy| deploy.get("replicas"));
-    let Some(node) = deployed.or(service.get("scale")) else { return Ok(1) };
-    let replicas = count(node)?;
+    let written = deployed.or(service.get("scale"));
+    let node = written.unwrap_or(service);
+    let replicas = written.map_or(Ok(1), count)?;
     if service.field("scale", count)?.is_some_and(|scale| scale != replicas) {
         return Err(node.error("differs from `scale`; remove one of them"));
     }
+    let replicas = scale.unwrap_or(replicas);
     if replicas > MAX_REPLICAS {
         return Err(node.error(format!("use at most {MAX_REPLICAS} replicas")));
     }
@@ -71,14 +68,13 @@ pub(crate) fn healthcheck(settings: &Node) -> Result<Healthcheck> {
     }
 }
 
-/// The longest time after which Docker declares a container unhealthy. A zero means the default.
-pub(crate) fn healthy_within(settings: &Node) -> Result<Duration> {
-    let period = |key| {
-        Ok(settings.field(key, duration)?.filter(|it| !it.is_zero()).unwrap_or(DEFAULT_PERIOD))
-    };
-    let retries = settings.field("retries", count)?.filter(|&it| it > 0).unwrap_or(DEFAULT_RETRIES);
-    let start_period = settings.field("start_period", duration)?.unwrap_or_default();
-    Ok((period("interval")? + period("timeout")?)
-        .saturating_mul(retries)
-        .saturating_add(start_period))
+pub(crate) fn health_timing(settings: &Node) -> Result<HealthTiming> {
+    let time = |key| settings.field(key, duration).map(Option::unwrap_or_default);
+    Ok(HealthTiming {
+        interval: time("interval")?,
+        timeout: time("timeout")?,
+        start_period: time("start_period")?,
+        start_interval: time("start_interval")?,
+        retries: settings.field("retries", count)?.unwrap_or_default(),
+    })
 }

@@ -37,8 +37,22 @@ impl Budget {
         self.used_bytes > MAX_EXPANDED_BYTES
     }
 
-    /// Reads a text file, without its BOM and with LF line endings.
+    /// Reads a YAML file, without its BOM and with LF line endings.
     pub fn read(&mut self, path: &Path) -> Result<String> {
+        self.read_with(path, |bytes| String::from_utf8(bytes).ok())
+    }
+
+    /// Like [`Self::read`], for a file of variables. Compose passes on bytes that are not UTF-8, and
+    /// the JSON of the engine's API replaces them.
+    pub fn read_lossy(&mut self, path: &Path) -> Result<String> {
+        self.read_with(path, |bytes| Some(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    fn read_with(
+        &mut self,
+        path: &Path,
+        from_utf8: fn(Vec<u8>) -> Option<String>,
+    ) -> Result<String> {
         let fail = |cause: &str| Error(format!("cannot read {}: {cause}", path.display()));
         let mut bytes = Vec::new();
         File::open(path)
@@ -48,8 +62,13 @@ impl Budget {
             return Err(fail(&format!("it is over {} MiB; split it", MAX_FILE_BYTES >> 20)));
         }
         self.charge(bytes.len()).map_err(|cause| fail(&cause))?;
-        let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| fail("it is not UTF-8 text; convert it"))?;
+        let text = match bytes.first_chunk() {
+            Some([0xff, 0xfe]) => String::from_utf16le(&bytes).ok(),
+            Some([0xfe, 0xff]) => String::from_utf16be(&bytes).ok(),
+            _ => from_utf8(bytes),
+        };
+        let text = text.filter(|text| !text.contains('\0'));
+        let text = text.ok_or_else(|| fail("it is not UTF-8, or UTF-16 with a BOM; convert it"))?;
         Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
     }
 }

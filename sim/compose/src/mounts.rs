@@ -1,88 +1,65 @@
-//! Volumes, bind mounts, secrets and configs, and the check that hosts share no files.
+//! Volumes, bind mounts and tmpfs mounts.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::diagnostics::Diagnostics;
 use crate::error::{Result, suggest};
-use crate::keys;
-use crate::model::{Mount, MountSource};
+use crate::model::{Mount, MountSource, Ownership};
 use crate::node::{Node, clean};
-use crate::scalar::boolean;
+use crate::normalize::TMPFS_OPTIONS_KEY;
+use crate::scalar::{boolean, mode, parse_size, size_bytes};
+use crate::{file_mounts, keys};
 
-/// Converts the mounts of all services and tracks what they share.
-pub(crate) struct MountTable<'a> {
-    root: &'a Node,
-    volumes: BTreeMap<&'a str, Vec<MountUse<'a>>>,
-    binds: BTreeMap<PathBuf, Vec<MountUse<'a>>>,
+/// Converts the mounts of one service.
+pub(crate) struct MountReader<'a> {
+    pub root: &'a Node,
+    pub service: &'a str,
+    pub diagnostics: &'a mut Diagnostics,
 }
 
-#[derive(Clone, Copy)]
-struct MountUse<'a> {
-    entry: &'a Node,
-    service: &'a str,
-    replicas: u32,
-    is_read_only: bool,
-}
-
-impl<'a> MountTable<'a> {
-    pub fn new(root: &'a Node) -> Self {
-        Self { root, volumes: BTreeMap::new(), binds: BTreeMap::new() }
-    }
-
-    pub fn add_service(
-        &mut self,
-        service: &'a str,
-        node: &'a Node,
-        replicas: u32,
-        diagnostics: &mut Diagnostics,
-    ) -> Vec<Mount> {
+impl<'a> MountReader<'a> {
+    pub fn read(mut self, service: &'a Node) -> Vec<Mount> {
         // Merging appends, so the last entry for a target overrides the earlier ones.
         let mut entries = BTreeMap::new();
         for section in ["volumes", "tmpfs", "configs", "secrets"] {
-            for entry in node.items_of(section) {
+            for entry in service.items_of(section) {
                 match target(section, entry) {
                     Ok(target) => _ = entries.insert(target, (section, entry)),
-                    Err(error) => diagnostics.error(error),
+                    Err(error) => self.diagnostics.error(error),
                 }
             }
         }
         let mut mounts = Vec::new();
         for (target, (section, entry)) in entries {
             let is_file = matches!(section, "configs" | "secrets");
-            let is_read_only =
-                diagnostics.recover(entry.field("read_only", boolean)).unwrap_or(is_file);
             let source = if is_file {
-                self.file_source(section, entry, diagnostics)
+                self.definition(section, entry)
+                    .and_then(|(_, it)| file_mounts::source(entry, it, self.diagnostics))
             } else {
-                self.source(MountUse { entry, service, replicas, is_read_only }, diagnostics)
+                self.source(entry).map(Some)
             };
-            match source {
-                Ok(source) => mounts.push(Mount { target, source, is_read_only }),
-                Err(error) => diagnostics.error(error),
-            }
+            let Some(source) = self.diagnostics.recover(source) else { continue };
+            // Compose copies inline content into the container, where its mode alone protects it.
+            let is_read_only = self
+                .diagnostics
+                .recover(entry.field("read_only", boolean))
+                .unwrap_or(is_file && matches!(source, MountSource::Bind(_)));
+            mounts.push(Mount { target, source, is_read_only });
         }
         mounts
     }
 
-    fn source(
-        &mut self,
-        usage: MountUse<'a>,
-        diagnostics: &mut Diagnostics,
-    ) -> Result<MountSource> {
-        let entry = usage.entry;
-        keys::MOUNT.check(entry, diagnostics);
+    fn source(&mut self, entry: &'a Node) -> Result<MountSource> {
+        keys::MOUNT.check(entry, self.diagnostics);
         match entry.require("type")?.text()? {
-            "tmpfs" => Ok(MountSource::Tmpfs),
-            "volume" if entry.get("source").is_none_or(Node::is_empty) => Ok(MountSource::Volume),
-            "volume" => self.named_volume(usage, diagnostics),
+            "tmpfs" => tmpfs_of_entry(entry),
+            "volume" if entry.get("source").is_none_or(Node::is_empty) => volume(entry, None),
+            "volume" => self.named_volume(entry),
             "bind" => {
                 let may_create =
                     entry.field("bind", |it| it.field("create_host_path", boolean))?.flatten();
-                let path =
-                    real_path(entry.require("source")?, may_create.unwrap_or(true), diagnostics)?;
-                self.binds.entry(path.clone()).or_default().push(usage);
-                Ok(MountSource::Bind(path))
+                self.bind(entry.require("source")?, may_create.unwrap_or(true))
             }
             other => {
                 Err(entry
@@ -91,44 +68,26 @@ impl<'a> MountTable<'a> {
         }
     }
 
-    fn named_volume(
-        &mut self,
-        usage: MountUse<'a>,
-        diagnostics: &mut Diagnostics,
-    ) -> Result<MountSource> {
-        let (key, definition) = self.definition("volumes", usage.entry)?;
-        keys::VOLUME_DEFINITION.check(definition, diagnostics);
+    fn named_volume(&mut self, entry: &'a Node) -> Result<MountSource> {
+        let (key, definition) = self.definition("volumes", entry)?;
+        keys::VOLUME_DEFINITION.check(definition, self.diagnostics);
         let name = definition.field("name", Node::text)?.unwrap_or(key);
-        self.volumes.entry(name).or_default().push(usage);
         if definition.get("external").is_some_and(|it| boolean(it) != Ok(false)) {
-            diagnostics.note(format!("the external volume `{name}` starts without its real data"));
+            let note = format!("the external volume `{name}` starts without its real data");
+            self.diagnostics.note(note);
         }
         let Some(options) = definition.get("driver_opts").filter(|it| !it.is_empty()) else {
-            return Ok(MountSource::Volume);
+            return volume(entry, Some(name));
         };
+        let flags = options.field("o", Node::text)?.unwrap_or_default();
         if options.field("type", Node::text)? == Some("tmpfs") {
-            Ok(MountSource::Tmpfs)
-        } else if options.field("o", Node::text)?.is_some_and(|flags| flags.contains("bind")) {
-            real_path(options.require("device")?, false, diagnostics).map(MountSource::Bind)
+            // The volume driver mounts it without the `noexec` of a container's own tmpfs.
+            tmpfs(options, Some(name), &format!("exec,{flags}"))
+        } else if flags.contains("bind") {
+            self.bind(options.require("device")?, false)
         } else {
             Err(options.error("only bind and tmpfs are supported; remove the options"))
         }
-    }
-
-    fn file_source(
-        &self,
-        section: &str,
-        entry: &'a Node,
-        diagnostics: &mut Diagnostics,
-    ) -> Result<MountSource> {
-        let keys = if section == "secrets" { keys::SECRET } else { keys::CONFIG };
-        keys.check(entry, diagnostics);
-        let (name, definition) = self.definition(section, entry)?;
-        keys::FILE_DEFINITION.check(definition, diagnostics);
-        let file = definition
-            .get("file")
-            .ok_or_else(|| entry.error(format!("`{name}` needs a `file`")))?;
-        real_path(file, false, diagnostics).map(MountSource::Bind)
     }
 
     /// The name and the top-level definition of the source of `entry`.
@@ -142,40 +101,99 @@ impl<'a> MountTable<'a> {
         Err(entry.error(format!("`{name}` is not in the top-level `{section}`; {advice}")))
     }
 
-    pub fn check_sharing(&self, diagnostics: &mut Diagnostics) {
-        for (name, uses) in &self.volumes {
-            if let Some((writer, users)) = shared_writer(uses) {
-                diagnostics.error(writer.error(format!(
-                    "the writable volume `{name}` is shared by {users}, but simulated mounts \
-                     cannot share files; use a separate or anonymous volume for each mount"
-                )));
-            }
+    /// A bind mount, whose source must be possible to copy.
+    fn bind(&mut self, source: &Node, may_be_missing: bool) -> Result<MountSource> {
+        if source.is_empty() {
+            return Err(source.error("the path is empty; give a file or a directory"));
         }
-        for path in self.binds.keys() {
-            let enclosing = path.ancestors().filter_map(|ancestor| self.binds.get(ancestor));
-            let uses: Vec<_> = enclosing.flatten().copied().collect();
-            if uses.iter().any(|it| it.service != uses[0].service || it.replicas > 1)
-                && let Some((_, users)) = shared_writer(&uses)
-            {
-                diagnostics.note(format!(
-                    "{} is mounted by {users}; each gets a copy and sees only its own writes",
-                    path.display()
-                ));
-            }
+        let path = source.path()?;
+        let shown = path.display();
+        let service = self.service;
+        let leave_out = format!("leave the service out with `--scale {service}=0`");
+        if ["docker.sock", "podman.sock"].iter().any(|name| path.ends_with(name)) {
+            return Err(source.error(format!(
+                "`{service}` needs the Docker socket, and a simulation has no container engine; \
+                 {leave_out}, or remove the mount"
+            )));
         }
+        // Names are checked too, so that the result is the same where the socket does not exist.
+        if has_special_name(&path)
+            || path
+                .canonicalize()
+                .is_ok_and(|real| has_special_name(&real) || !real.is_file() && !real.is_dir())
+        {
+            return Err(source.error(format!(
+                "cannot copy {shown}, which is or contains a socket, a device or kernel state; \
+                 remove the mount, or {leave_out}"
+            )));
+        }
+        if !path.exists() {
+            if !may_be_missing {
+                return Err(source.error(format!("{shown} does not exist; create it")));
+            }
+            self.diagnostics.note(source.error(format!(
+                "{shown} does not exist, so it is an empty directory that belongs to root"
+            )));
+        }
+        Ok(MountSource::Bind(path))
     }
 }
 
-/// If a source is mounted more than once and is writable, returns a writer and a list of all users.
-fn shared_writer<'a>(uses: &[MountUse<'a>]) -> Option<(&'a Node, String)> {
-    let running: Vec<_> = uses.iter().filter(|it| it.replicas > 0).collect();
-    let writer = running.iter().find(|it| !it.is_read_only)?;
-    let users = running.iter().map(|it| match it.replicas {
-        1 => format!("`{}`", it.service),
-        replicas => format!("{replicas} replicas of `{}`", it.service),
-    });
-    (running.len() > 1 || writer.replicas > 1)
-        .then(|| (writer.entry, Vec::from_iter(users).join(" and ")))
+/// The entries of `volumes_from`: services, each with whether its mounts become read-only.
+pub(crate) fn volumes_from(service: &Node) -> Result<Vec<(&Node, &str, bool)>> {
+    let mut entries = Vec::new();
+    for item in service.items_of("volumes_from") {
+        let text = item.text()?;
+        let (name, access) = text.split_once(':').unwrap_or((text, "rw"));
+        if !matches!(access, "ro" | "rw") {
+            return Err(item.error(format!("expected SERVICE or SERVICE:ro, not `{text}`")));
+        }
+        entries.push((item, name, access == "ro"));
+    }
+    Ok(entries)
+}
+
+fn volume(entry: &Node, name: Option<&str>) -> Result<MountSource> {
+    let option = |key| entry.get("volume").and_then(|options| options.get(key));
+    let subpath = clean(option("subpath").map(Node::text).transpose()?.unwrap_or("").as_ref());
+    Ok(MountSource::Volume {
+        name: name.map(str::to_owned),
+        subpath: subpath.iter().skip(1).collect(),
+        is_populated: option("nocopy").map(boolean).transpose()? != Some(true),
+    })
+}
+
+fn tmpfs_of_entry(entry: &Node) -> Result<MountSource> {
+    let mut options = entry.field(TMPFS_OPTIONS_KEY, Node::text)?.unwrap_or_default().to_owned();
+    if let Some(long) = entry.get("tmpfs") {
+        options.extend(long.field("size", size_bytes)?.map(|bytes| format!(",size={bytes}")));
+        options.extend(long.field("mode", mode)?.map(|mode| format!(",mode={mode:o}")));
+    }
+    tmpfs(entry, None, &options)
+}
+
+/// `options` are those of mount(8). Source: tmpfs(5).
+fn tmpfs(node: &Node, name: Option<&str>, options: &str) -> Result<MountSource> {
+    let mut size_bytes = None;
+    let mut ownership = Ownership::default();
+    let mut allows_exec = false;
+    for option in options.split(',') {
+        let invalid = || node.error(format!("`{option}` is not a valid option of a tmpfs"));
+        let number =
+            |text, radix| u32::from_str_radix(text, radix).map(Some).map_err(|_| invalid());
+        match option.split_once('=').unwrap_or((option, "")) {
+            // A share of the memory is more than a run can fill.
+            ("size", share) if share.ends_with('%') => size_bytes = None,
+            ("size", size) => size_bytes = Some(parse_size(size).ok_or_else(invalid)?),
+            ("mode", mode) => ownership.mode = number(mode, 8)?,
+            ("uid", uid) => ownership.uid = number(uid, 10)?,
+            ("gid", gid) => ownership.gid = number(gid, 10)?,
+            (flag @ ("exec" | "noexec"), _) => allows_exec = flag == "exec",
+            _ => {}
+        }
+    }
+    let size_bytes = size_bytes.filter(|bytes| *bytes > 0);
+    Ok(MountSource::Tmpfs { name: name.map(str::to_owned), size_bytes, ownership, allows_exec })
 }
 
 fn target(section: &str, entry: &Node) -> Result<String> {
@@ -189,34 +207,6 @@ fn target(section: &str, entry: &Node) -> Result<String> {
         return Err(node.error("cannot mount at `/`; give a path below it"));
     }
     Ok(target.display().to_string())
-}
-
-/// The source of a bind mount, which must be possible to copy.
-fn real_path(node: &Node, may_be_missing: bool, diagnostics: &mut Diagnostics) -> Result<PathBuf> {
-    if node.is_empty() {
-        return Err(node.error("the path is empty; give a file or a directory"));
-    }
-    let path = node.path()?;
-    let shown = path.display();
-    // Names are checked too, so that the result is the same where the socket does not exist.
-    if has_special_name(&path)
-        || path
-            .canonicalize()
-            .is_ok_and(|real| has_special_name(&real) || !real.is_file() && !real.is_dir())
-    {
-        return Err(node.error(format!(
-            "cannot copy {shown}, which is or contains a socket, a device or kernel state; \
-             remove the mount, or disable the service with `profiles`"
-        )));
-    }
-    if !path.exists() {
-        if !may_be_missing {
-            return Err(node.error(format!("{shown} does not exist; create it")));
-        }
-        diagnostics
-            .note(node.error(format!("{shown} does not exist, so it is an empty directory")));
-    }
-    Ok(path)
 }
 
 fn has_special_name(path: &Path) -> bool {

@@ -24,6 +24,8 @@ pub(crate) struct SourceFile {
 pub(crate) struct Node {
     pub value: Value,
     pub tag: Option<MergeTag>,
+    /// Whether it is an unquoted number, whose text is decimal by now.
+    pub is_number: bool,
     pub file: Rc<SourceFile>,
     pub line: usize,
     /// The keys that lead to the node, such as `services.api.image`.
@@ -49,7 +51,8 @@ pub(crate) enum MergeTag {
 
 impl Node {
     pub fn new(value: Value, file: &Rc<SourceFile>, line: usize) -> Self {
-        Self { value, tag: None, file: file.clone(), line, key_path: Rc::default() }
+        let file = file.clone();
+        Self { value, tag: None, is_number: false, file, line, key_path: Rc::default() }
     }
 
     /// Another value at the same location.

@@ -4,6 +4,9 @@ use crate::error::Result;
 use crate::limits::Budget;
 use crate::node::{Mapping, MergeTag, Node, Value};
 
+/// The options of the short syntax of a tmpfs, most of which the long syntax lacks.
+pub(crate) const TMPFS_OPTIONS_KEY: &str = "x-tmpfs-options";
+
 pub(crate) fn normalize(document: &mut Node, budget: &mut Budget) -> Result<()> {
     document.map()?;
     for section in ["services", "volumes", "networks", "secrets", "configs"] {
@@ -24,6 +27,7 @@ pub(crate) fn normalize(document: &mut Node, budget: &mut Budget) -> Result<()> 
                     by_name(node, &[("condition", "service_started"), ("required", "true")])?
                 }
                 "networks" => by_name(node, &[])?,
+                "extra_hosts" => extra_hosts(node)?,
                 "extends" => expand(node, |name| Ok(node.with_fields(&[("service", name)])))?.value,
                 "env_file" => list(node, |item, path| Ok(item.with_fields(&[("path", path)])))?,
                 "secrets" | "configs" => {
@@ -78,6 +82,22 @@ fn environment(node: &Node, budget: &mut Budget) -> Result<Value> {
     Ok(Value::Map(map))
 }
 
+/// Turns a list of `NAME=ADDRESS` or `NAME:ADDRESS` into a mapping to lists of addresses.
+fn extra_hosts(node: &Node) -> Result<Value> {
+    let Value::List(items) = &node.value else { return Ok(Value::Map(node.map()?.clone())) };
+    let mut map = Mapping::new();
+    for item in items {
+        let text = item.text()?;
+        let (name, address) = (text.split_once('=').or(text.split_once(':')))
+            .ok_or_else(|| item.error(format!("expected NAME=ADDRESS, not `{text}`")))?;
+        let list = map.entry(name.to_owned()).or_insert(item.with(Value::List(Vec::new())));
+        if let Value::List(addresses) = &mut list.value {
+            addresses.push(item.with(Value::Scalar(address.to_owned())));
+        }
+    }
+    Ok(Value::Map(map))
+}
+
 fn volume(item: &Node, text: &str) -> Result<Node> {
     let invalid = || item.error(format!("expected [SOURCE:]TARGET[:OPTIONS], not `{text}`"));
     let parts: Vec<_> = text.split(':').collect();
@@ -107,6 +127,7 @@ fn tmpfs(item: &Node, text: &str) -> Result<Node> {
         ("type", "tmpfs"),
         ("target", target),
         ("read_only", flag(options, "ro")),
+        (TMPFS_OPTIONS_KEY, options),
     ]))
 }
 

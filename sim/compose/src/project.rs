@@ -1,45 +1,58 @@
 //! Selects the services by profile, and resolves the references between them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 
 use crate::diagnostics::Diagnostics;
 use crate::discover::ProjectInputs;
-use crate::error::{Result, suggest};
+use crate::error::{Error, Result, suggest};
 use crate::limits::MAX_SERVICES;
-use crate::model::{Condition, Project, Service};
-use crate::mounts::MountTable;
+use crate::model::{Condition, Dependency, Project, Service};
+use crate::mounts::{self, MountReader};
+use crate::network::Networks;
 use crate::node::Node;
 use crate::scalar::boolean;
-use crate::{keys, network, service};
+use crate::{keys, lifecycle, network, service};
 
 type EnabledServices<'a> = IndexMap<&'a str, &'a Node>;
 
 pub(crate) fn convert(
     root: &Node,
     inputs: &ProjectInputs,
+    scales: &BTreeMap<String, u32>,
     mut diagnostics: Diagnostics,
 ) -> Result<Project> {
     keys::TOP_LEVEL.check(root, &mut diagnostics);
     let enabled = diagnostics.recover(enabled_services(root, inputs));
-    let links = enabled.values().flat_map(|node| node.items_of("links"));
+    let replicas = replicas(&enabled, scales, &mut diagnostics);
+    // A service without replicas may have any keys, because that is the way to leave it out.
+    let running: Vec<_> =
+        enabled.iter().map(|(name, node)| (*name, *node)).filter(|it| replicas[it.0] > 0).collect();
+    let links = running.iter().flat_map(|(_, node)| node.items_of("links"));
     let links: Vec<_> = links.flat_map(network::link).collect();
-    let mut mounts = MountTable::new(root);
+    let networks = Networks { project: &inputs.name, root, services: &running };
     let mut services = Vec::new();
-    for (name, node) in &enabled {
+    for (name, node) in &running {
         let mut service = service::convert(&inputs.name, name, node, &mut diagnostics);
-        let aliases = network::aliases(name, node, &links, &mut diagnostics);
-        service.aliases = diagnostics.recover(aliases);
+        service.replicas = replicas[name];
+        service.link_aliases = network::link_aliases(name, &links);
+        let attachments = networks.attachments(name, node, &mut diagnostics);
+        service.networks = diagnostics.recover(attachments);
         let depends_on = dependencies(node, root, &enabled, &mut diagnostics);
         service.depends_on = diagnostics.recover(depends_on);
-        service.mounts = mounts.add_service(name, node, service.replicas, &mut diagnostics);
+        service.depends_on.retain(|it| replicas[it.service.as_str()] > 0);
+        service.mounts =
+            MountReader { root, service: name, diagnostics: &mut diagnostics }.read(node);
+        for (item, other, is_read_only) in diagnostics.recover(mounts::volumes_from(node)) {
+            if replicas.get(other) == Some(&0) {
+                diagnostics.error(item.error(format!("`{other}` has no replicas")));
+            }
+            service.volumes_from.push((other.to_owned(), is_read_only));
+        }
         services.push(service);
     }
-    mounts.check_sharing(&mut diagnostics);
-    for (name, node) in &enabled {
-        network::check_static_addresses(name, node, &services, &mut diagnostics);
-    }
+    check_static_addresses(&services, &enabled, &mut diagnostics);
     if let Some(cycle) = dependency_cycle(&services) {
         let message = format!("`depends_on` has the cycle {}; break it", cycle.join(" -> "));
         diagnostics.error(enabled[cycle[0]].error(message));
@@ -49,7 +62,7 @@ pub(crate) fn convert(
         name: inputs.name.clone(),
         directory: inputs.directory.clone(),
         services,
-        ignored_keys: diagnostics.ignored_keys.into_iter().collect(),
+        unmodelled_keys: diagnostics.unmodelled_keys.into_iter().collect(),
         notes: diagnostics.notes.into_iter().collect(),
     })
 }
@@ -73,12 +86,47 @@ fn enabled_services<'a>(root: &'a Node, inputs: &ProjectInputs) -> Result<Enable
     }
 }
 
+/// The number of replicas of each enabled service.
+fn replicas<'a>(
+    enabled: &EnabledServices<'a>,
+    scales: &BTreeMap<String, u32>,
+    diagnostics: &mut Diagnostics,
+) -> BTreeMap<&'a str, u32> {
+    for name in scales.keys().filter(|name| !enabled.contains_key(name.as_str())) {
+        let advice = suggest(name, enabled.keys().copied(), "name an enabled service");
+        diagnostics.error(Error(format!("--scale: there is no service `{name}`; {advice}")));
+    }
+    let mut replicas = BTreeMap::new();
+    for (name, node) in enabled {
+        let count = diagnostics.recover(lifecycle::replicas(node, scales.get(*name).copied()));
+        replicas.insert(*name, count);
+    }
+    replicas
+}
+
+/// The engine would refuse to start the second container that asks for an address.
+fn check_static_addresses(
+    services: &[Service],
+    enabled: &EnabledServices,
+    diagnostics: &mut Diagnostics,
+) {
+    let mut taken = BTreeSet::new();
+    for service in services {
+        for address in service.networks.iter().filter_map(|it| it.address) {
+            if !taken.insert(address) || service.replicas > 1 {
+                let message = format!("two containers would have the address {address}; change it");
+                diagnostics.error(enabled[service.name.as_str()].error(message));
+            }
+        }
+    }
+}
+
 fn dependencies(
     service: &Node,
     root: &Node,
     enabled: &EnabledServices,
     diagnostics: &mut Diagnostics,
-) -> Result<Vec<(String, Condition)>> {
+) -> Result<Vec<Dependency>> {
     let mut entries = IndexMap::new();
     for (name, entry) in service.entries_of("depends_on") {
         keys::DEPENDENCY.check(entry, diagnostics);
@@ -87,12 +135,16 @@ fn dependencies(
     for item in service.items_of("links") {
         entries.entry(network::link(item)?.0).or_insert(item);
     }
+    // The caller reports an invalid entry.
+    for (item, name, _) in mounts::volumes_from(service).unwrap_or_default() {
+        entries.entry(name).or_insert(item);
+    }
     let mut dependencies = Vec::new();
     for (name, entry) in entries {
         let condition = entry.field("condition", condition)?.unwrap_or(Condition::Started);
         let is_required = entry.field("required", boolean)?.unwrap_or(true);
         if enabled.contains_key(name) {
-            dependencies.push((name.to_owned(), condition));
+            dependencies.push(Dependency { service: name.to_owned(), condition, is_required });
         } else if root.require("services")?.get(name).is_none() {
             let advice = suggest(name, enabled.keys().copied(), "define it");
             diagnostics.error(entry.error(format!("there is no service `{name}`; {advice}")));
@@ -123,7 +175,7 @@ fn dependency_cycle(services: &[Service]) -> Option<Vec<&str>> {
     for &start in edges.keys() {
         let mut path = vec![start];
         while let Some(&current) = path.last() {
-            let mut dependencies = edges[current].iter().map(|(name, _)| name.as_str());
+            let mut dependencies = edges[current].iter().map(|it| it.service.as_str());
             match dependencies.find(|name| !finished.contains(name)) {
                 Some(next) if let Some(at) = path.iter().position(|name| *name == next) => {
                     return Some([&path[at..], &[next]].concat());

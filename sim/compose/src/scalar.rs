@@ -52,6 +52,30 @@ pub(crate) fn count(node: &Node) -> Result<u32> {
     text.parse().map_err(|_| node.error(format!("expected a non-negative integer, not `{text}`")))
 }
 
+pub(crate) fn size_bytes(node: &Node) -> Result<u64> {
+    let text = node.text()?;
+    parse_size(text)
+        .ok_or_else(|| node.error(format!("expected a size such as `64m`, not `{text}`")))
+}
+
+/// Every unit is binary: `1k`, `1kb` and `1KiB` are 1024 bytes.
+pub(crate) fn parse_size(text: &str) -> Option<u64> {
+    let text = text.to_lowercase();
+    let text = text.strip_suffix("ib").or(text.strip_suffix('b')).unwrap_or(&text);
+    let exponent = ['k', 'm', 'g', 't', 'p'].iter().position(|unit| text.ends_with(*unit));
+    let number = &text[..text.len() - usize::from(exponent.is_some())];
+    let number: f64 = number.trim_end().parse().ok().filter(|it| *it >= 0.0)?;
+    Some((number * 1024_f64.powi(exponent.map_or(0, |it| it as i32 + 1))) as u64)
+}
+
+/// Permissions. A quoted value is octal, as is an unquoted one with a leading zero.
+pub(crate) fn mode(node: &Node) -> Result<u32> {
+    let text = node.text()?;
+    u32::from_str_radix(text, if node.is_number { 10 } else { 8 })
+        .map(|mode| mode & 0o7777)
+        .map_err(|_| node.error(format!("expected a mode such as `0440`, not `{text}`")))
+}
+
 pub(crate) fn duration(node: &Node) -> Result<Duration> {
     let text = node.text()?;
     parse_duration(text)

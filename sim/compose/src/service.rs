@@ -1,14 +1,16 @@
 //! Converts the keys of a service that do not involve other services.
 
+use std::collections::BTreeMap;
+
 use crate::diagnostics::Diagnostics;
 use crate::dotenv::{self, EnvFormat};
 use crate::error::Result;
-use crate::model::{Healthcheck, Service};
+use crate::model::Service;
 use crate::node::{Node, Value, Variables};
-use crate::scalar::{boolean, duration};
+use crate::scalar::{boolean, duration, size_bytes};
 use crate::{keys, lifecycle, network, shell_words};
 
-/// Returns the service without its aliases, dependencies and mounts.
+/// Returns the service without its replicas, networks, dependencies and mounts.
 pub(crate) fn convert(
     project: &str,
     name: &str,
@@ -25,7 +27,7 @@ pub(crate) fn convert(
         diagnostics.error(node.error("has neither `image` nor `build`; add one"));
     }
     let healthcheck = diagnostics.recover(node.field("healthcheck", lifecycle::healthcheck));
-    let healthy_within = diagnostics.recover(node.field("healthcheck", lifecycle::healthy_within));
+    let health_timing = diagnostics.recover(node.field("healthcheck", lifecycle::health_timing));
     let tcp_ports = network::tcp_ports(node, diagnostics);
     Service {
         name: name.to_owned(),
@@ -35,11 +37,16 @@ pub(crate) fn convert(
         entrypoint: node.get("entrypoint").map(|it| argv(it, diagnostics)),
         environment: environment(node, diagnostics),
         user: string(node, "user", diagnostics),
+        added_groups: diagnostics
+            .recover(node.field("group_add", Node::strings))
+            .unwrap_or_default(),
         working_dir: string(node, "working_dir", diagnostics),
         hostname: string(node, "hostname", diagnostics),
-        replicas: diagnostics.recover(lifecycle::replicas(node)),
+        container_name: string(node, "container_name", diagnostics),
+        extra_hosts: diagnostics.recover(network::extra_hosts(node)),
+        shm_bytes: diagnostics.recover(node.field("shm_size", size_bytes)).filter(|it| *it > 0),
         restart: diagnostics.recover(lifecycle::restart(node)),
-        healthy_within: healthy_within.filter(|_| healthcheck != Some(Healthcheck::Disabled)),
+        health_timing: health_timing.unwrap_or_default(),
         healthcheck: healthcheck.unwrap_or_default(),
         tcp_ports: diagnostics.recover(tcp_ports),
         init: diagnostics.recover(node.field("init", boolean)).unwrap_or(false),
@@ -47,10 +54,6 @@ pub(crate) fn convert(
         keeps_stdin_open: ["stdin_open", "tty"]
             .iter()
             .any(|key| diagnostics.recover(node.field(key, boolean)) == Some(true)),
-        // `healthy_within` has reported an invalid value.
-        healthcheck_timeout: node
-            .get("healthcheck")
-            .and_then(|it| it.field("timeout", duration).ok()?),
         stop_signal: string(node, "stop_signal", diagnostics),
         stop_grace_period: diagnostics.recover(node.field("stop_grace_period", duration)),
         ..Service::default()
@@ -77,7 +80,7 @@ fn argv(node: &Node, diagnostics: &mut Diagnostics) -> Vec<String> {
     words
 }
 
-fn environment(service: &Node, diagnostics: &mut Diagnostics) -> Variables {
+fn environment(service: &Node, diagnostics: &mut Diagnostics) -> BTreeMap<String, Option<String>> {
     let mut explicit = Variables::new();
     let mut unset = Vec::new();
     for (name, node) in service.entries_of("environment") {
@@ -91,11 +94,8 @@ fn environment(service: &Node, diagnostics: &mut Diagnostics) -> Variables {
         let result = read_env_file(entry, &explicit, &mut variables, diagnostics);
         diagnostics.recover(result);
     }
-    for name in unset {
-        variables.remove(name);
-    }
-    variables.extend(explicit);
-    variables
+    let set = variables.into_iter().chain(explicit).map(|(name, value)| (name, Some(value)));
+    set.chain(unset.into_iter().map(|name| (name.clone(), None))).collect()
 }
 
 fn read_env_file(

@@ -43,7 +43,10 @@ impl TreeBuilder<'_> {
                     tag,
                     ..
                 } if tag.as_ref().is_none_or(|tag| tag.suffix() != "str") => {
-                    (scalar::resolve_plain(&text), anchor, tag)
+                    let value = scalar::resolve_plain(&text);
+                    node.is_number =
+                        matches!(&value, Value::Scalar(it) if it.parse::<u64>().is_ok());
+                    (value, anchor, tag)
                 }
                 Event::Scalar { value: text, anchor_id: anchor, tag, .. } => {
                     (Value::Scalar(text.into()), anchor, tag)

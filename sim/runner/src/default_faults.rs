@@ -135,16 +135,6 @@ pub(crate) fn full_disk(load_end: Duration) -> Table {
         .set_all([("may_exit", true), ("then_restart", true)])
 }
 
-/// The faults on the names of services, which an application gets as well.
-pub(crate) fn service_faults(load_end: Duration) -> [Table; 3] {
-    let once = |kind, lasts| fault_during_load(kind, load_end, lasts, "25%");
-    [
-        once("dns_error", "100ms..2s").set("response", "servfail|nxdomain|none"),
-        once("dns_slow", "500ms..3s").set("adds", "100ms..3s"),
-        once("address_change", "20ms..500ms"),
-    ]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 //! processes and printed commands refer to, and which users can edit.
 
 mod application;
+mod application_faults;
 mod cluster_faults;
 mod fitting;
 mod pace;
@@ -10,6 +11,7 @@ mod paths;
 mod probe;
 mod timing;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,14 +20,13 @@ use host::internal::quote_in_setting;
 use host::settings::suggest_spelling;
 
 use crate::builder::{Table, Value};
-use crate::default_faults::{
-    CLIENT_START_DELAY, default_faults, full_disk, partial_partitions, service_faults,
-};
+use crate::default_faults::{CLIENT_START_DELAY, default_faults, full_disk, partial_partitions};
 use crate::error::Error;
 use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
+use application_faults::{application_faults, at_own_services, name_faults, upgrade};
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
 use paths::ProjectPaths;
@@ -90,6 +91,8 @@ pub struct StormConfig {
     /// A command that must succeed before the clients and the faults.
     #[doc(hidden)]
     pub setup_command: Option<String>,
+    /// The command of the version from which the hosts are upgraded.
+    previous_command: Option<String>,
     /// What the built-in clients may do besides small puts and gets.
     probe_report: ProbeReport,
     /// What the scenario amounts to with the user's `--set`. Only a probed storm knows it, and only
@@ -147,6 +150,7 @@ impl StormConfig {
             bounds: Vec::new(),
             fault_tables: Vec::new(),
             setup_command: None,
+            previous_command: None,
             probe_report: ProbeReport::default(),
             settled: None,
             application: None,
@@ -155,14 +159,53 @@ impl StormConfig {
 
     /// The default test of the services in compose `files`. This unpacks their images.
     #[doc(hidden)]
-    pub fn from_compose(session: &Session, files: &[PathBuf]) -> Result<StormConfig, Error> {
-        let application = Application::load(session, files)?;
+    pub fn from_compose(
+        session: &Session,
+        files: &[PathBuf],
+        scales: &BTreeMap<String, u32>,
+    ) -> Result<StormConfig, Error> {
+        let application = Application::load(session, files, scales)?;
         let config = StormConfig::new(application.name(), &[]);
         Ok(StormConfig {
             host_count: application.host_count(),
             application: Some(application),
             ..config
         })
+    }
+
+    /// Makes the storm test a rolling upgrade. `previous` is a command or only its program, or for an
+    /// application `SERVICE=IMAGE` or `IMAGE`.
+    #[doc(hidden)]
+    pub fn add_previous_version(&mut self, session: &Session, previous: &str) -> Result<(), Error> {
+        match &mut self.application {
+            _ if previous.trim().is_empty() => Err(Error::usage("--previous is empty")),
+            Some(application) => application.set_previous(session, previous),
+            None if self.previous_command.is_some() => {
+                Err(Error::usage("a command has only one --previous"))
+            }
+            None => {
+                programs::find(previous)
+                    .map_err(|why| Error::invalid_data(format!("--previous: {why}")))?;
+                self.previous_command = Some(previous.into());
+                Ok(())
+            }
+        }
+    }
+
+    /// The value of `on` for the hosts that have a previous version.
+    fn upgraded_hosts(&self) -> Option<String> {
+        let hosts = match &self.application {
+            Some(application) => application
+                .upgraded_groups()
+                .iter()
+                .map(|it| format!("{{{it}}}"))
+                .collect::<Vec<_>>(),
+            None => (1..=self.host_count)
+                .filter(|_| self.previous_command.is_some())
+                .map(|it| format!("n{it}"))
+                .collect(),
+        };
+        (!hosts.is_empty()).then(|| hosts.join(","))
     }
 
     /// Whether the workload is the test template in the application's images.
@@ -268,12 +311,11 @@ impl StormConfig {
             scenario = scenario.set("guess_leader", true).note(&pace.describe());
         }
         let failover = pace.faults.failover;
+        let aim = |fault| self.application.iter().fold(fault, at_own_services);
         if !self.final_fault_only {
-            scenario =
-                scenario.append("fault", default_faults(self.host_count, load_end, failover));
-            if self.application.is_some() {
-                scenario = scenario.append("fault", service_faults(load_end));
-            }
+            let faults = default_faults(self.host_count, load_end, failover);
+            let names = self.application.iter().flat_map(|_| name_faults(load_end));
+            scenario = scenario.append("fault", faults.into_iter().chain(names).map(aim));
         }
         for text in &self.fault_tables {
             let text = text.replace("{duration}", &host::unit::show_duration(load_end));
@@ -283,8 +325,8 @@ impl StormConfig {
             scenario = scenario.append("fault", added.tables("fault"));
         }
         if !self.final_fault_only {
-            scenario =
-                scenario.append("fault", partial_partitions(self.host_count, load_end, failover));
+            let partitions = partial_partitions(self.host_count, load_end, failover);
+            scenario = scenario.append("fault", partitions.into_iter().map(aim));
             scenario =
                 scenario.append("fault", self.application.is_none().then(|| full_disk(load_end)));
         }
@@ -294,6 +336,14 @@ impl StormConfig {
                 cluster_faults(self.host_count, &pace.faults, settled.final_fault),
             );
         }
+        if let Some(application) = self.application.as_ref().filter(|_| !self.final_fault_only) {
+            let faults = application_faults(application, load_end, !self.runs_test_template());
+            scenario = scenario.append("fault", faults);
+        }
+        // Mixed versions must last for an election and some requests.
+        let pause = (4 * failover).max(Duration::from_secs(1));
+        scenario =
+            scenario.append("fault", self.upgraded_hosts().map(|it| upgrade(&it, load_end, pause)));
         // The setup follows the clients' workload, which keeps its position and its host names.
         let setup =
             self.setup_command.iter().map(|line| self.command_workload("setup", line, paths));
@@ -319,6 +369,10 @@ impl StormConfig {
         let config = Table::new()
             .set("run", Value::words(command))
             .set_some("others", self.other_hosts_command.as_ref().map(|it| paths.command_line(it)))
+            .set_some(
+                "previous_run",
+                self.previous_command.as_ref().map(|it| paths.command_line(it)),
+            )
             .set_some("env", Some(Value::words(&self.env)))
             .set_some("files", Some(Value::words(files)))
             .set("crash_model", self.crash_model.word());

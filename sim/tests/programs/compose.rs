@@ -43,6 +43,7 @@ services:
     environment: {TEXT: "{id} {host} {here} {db} {db:1} {hosts|x} {=id} {\"it's\": {db}} ${WORD}"}
     user: app
     labels: {team: shop}
+    mem_limit: 1g
     volumes: ["./motd:/etc/motd:ro"]
     depends_on: {db: {condition: service_healthy}}
   db:
@@ -53,7 +54,7 @@ services:
     let directory = write_project("compose_scenario", compose);
     fs::write(directory.join("motd"), "welcome\n").unwrap();
     fs::write(directory.join(".env"), "WORD=end\n").unwrap();
-    assert_storm(&directory, STORM, 0, &["are ignored: labels"]);
+    assert_storm(&directory, STORM, 0, &["are not modelled: mem_limit"]);
     let text = "{id} {host} {here} {db} {db:1} {hosts|x} {=id} {\"it's\": {db}} end as app";
     assert_output(
         &directory.join("images"),
@@ -77,7 +78,9 @@ fn the_default_faults_find_a_stale_lock_file() {
 #[test]
 fn mistakes_are_named() {
     for (service, text) in [
-        ("image: test, network_mode: host", "network_mode"),
+        ("image: test, network_mode: 'service:b'", "network_mode"),
+        ("image: test, volumes: [/var/run/docker.sock:/s]", "--scale a=0"),
+        ("image: test, group_add: [wheel]", "no group `wheel`"),
         ("image: test, user: nobody", "no user `nobody`"),
         ("image: test, depends_on: {b: {condition: service_healthy}}", "`b` has no `healthcheck`"),
         ("image: test, scale: 64", "65 replicas"),
@@ -107,16 +110,20 @@ fn mistakes_are_named() {
 fn a_service_that_stops_working_does_not_pass() {
     for (keys, code, text) in [
         (
-            "command: sh -c 'touch up; sleep 4; rm up; sleep 999', healthcheck: {test: cat up}",
+            "command: sh -c 'touch up; sleep 4; rm up; sleep 999', healthcheck: {test: cat up, interval: 3s}",
             2,
             "n1/app was not ready again after all faults",
         ),
         (
-            "command: sleep 4.5, healthcheck: {test: 'true'}",
+            "command: sleep 4.5, healthcheck: {test: 'true', interval: 3s}",
             3,
             "exited with 0 after it had been ready",
         ),
-        ("command: sleep 4.5, healthcheck: {test: 'true'}, restart: always", 2, "crash loop"),
+        (
+            "command: sleep 4.5, healthcheck: {test: 'true', interval: 3s}, restart: always",
+            2,
+            "crash loop",
+        ),
         (
             "command: sh -c 'mkdir lock && sleep 999; sleep 11; exit 1', restart: always",
             2,

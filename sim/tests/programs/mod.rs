@@ -9,6 +9,8 @@ mod computation;
 mod containers;
 mod cost;
 mod crash;
+mod deployments;
+mod engine;
 mod faulted_host;
 mod files;
 mod images;

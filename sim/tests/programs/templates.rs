@@ -143,3 +143,26 @@ fn a_sweep_fails_if_faults_always_keep_finally_from_running() {
         &["a finally_ command of main completes", "a fault killed another command"],
     );
 }
+
+#[test]
+fn each_command_of_the_load_must_succeed_once() {
+    for (script, code, text) in [
+        ("sleep 20; exit 1", 1, "exit code 1"),
+        ("sleep 9999", 1, "no exit within"),
+        ("sleep 20", 0, "PASS"),
+    ] {
+        let commands =
+            [("parallel_driver_a", "sleep 1"), ("anytime_a", script), ("eventually_a", "true")];
+        assert_storm(&write_template("template_slow_check", &commands), STORM, code, &[text]);
+    }
+}
+
+#[test]
+fn a_command_can_stop_the_faults() {
+    let outage = "--set fault.0.on=n1 fault.0.chance=100% fault.0.when=0s fault.0.lasts=1h";
+    for (stop, code) in [("\"$ANTITHESIS_STOP_FAULTS\" 10", 0), ("", 1)] {
+        let script = format!("sleep 1; {stop}\nsleep 1; lookup server");
+        let directory = write_template("template_stop_faults", &[("singleton_driver_a", &script)]);
+        assert_storm(&directory, &format!("{STORM} {outage}"), code, &[]);
+    }
+}

@@ -77,6 +77,7 @@ Examples:
   wavetank storm --speaks http --port 8080 -- ./target/release/my-service --data /data
   wavetank storm --hosts 3 --client ./my-load.sh -- ./my-service --id {id} --peers {peers:7000}
   wavetank storm --compose compose.yaml --client ./load.py
+  wavetank storm --compose compose.yaml --client ./load.py --previous shop:1.4
 
 In a command, {id} expands to the host's number, {host} to its name (n1), {peers} to the names of
 the other hosts and {hosts} to all names; {peers:7000} adds a port to each. The program should store
@@ -91,6 +92,14 @@ pub struct StormArgs {
     /// name a directory for its default files. Clients reach a service by its name.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "hosts", "others", "env", "files", "spread_clients"])]
     pub compose: Vec<PathBuf>,
+    /// Run this many replicas of a service of the compose file. 0 leaves it out (repeatable).
+    #[arg(long, value_name = "SERVICE=COUNT", value_parser = parse_scale, requires = "compose")]
+    pub scale: Vec<(String, u32)>,
+    /// Test a rolling upgrade: the hosts start with this version, and are upgraded one by one under the
+    /// load. Give the previous command, or only its program. With --compose, give IMAGE or
+    /// SERVICE=IMAGE (repeatable).
+    #[arg(long, value_name = "VERSION")]
+    pub previous: Vec<String>,
     /// The number of hosts that run the command.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
     pub hosts: u64,
@@ -182,6 +191,12 @@ pub struct StormArgs {
     pub findings: CiReportArgs,
 }
 
+fn parse_scale(text: &str) -> Result<(String, u32), String> {
+    let scale =
+        text.split_once('=').and_then(|(name, count)| Some((name.into(), count.parse().ok()?)));
+    scale.ok_or_else(|| "write SERVICE=COUNT, such as `worker=2`".into())
+}
+
 /// Parses `SOURCE:DESTINATION` or `SOURCE`, and makes both paths absolute.
 fn parse_file_mapping(text: &str) -> Result<String, String> {
     let split = text.rsplit_once(':').filter(|_| !std::path::Path::new(text).exists());
@@ -202,8 +217,15 @@ impl StormArgs {
                 storm.host_count = self.hosts;
                 storm
             }
-            None => StormConfig::from_compose(session, &self.compose)?,
+            None => StormConfig::from_compose(
+                session,
+                &self.compose,
+                &self.scale.iter().cloned().collect(),
+            )?,
         };
+        for previous in &self.previous {
+            storm.add_previous_version(session, previous)?;
+        }
         storm.other_hosts_command = self.others.clone();
         storm.env = self.env.clone();
         storm.files_to_copy = self.files.clone();

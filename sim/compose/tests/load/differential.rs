@@ -22,6 +22,12 @@ fn long_and_short_syntaxes_with_profiles() {
 
 #[test]
 #[ignore = "slow tier: needs docker-compose"]
+fn mounts_networks_and_names() {
+    assert_agrees(&fixture("engine"), &[("TOKEN", "secret")]);
+}
+
+#[test]
+#[ignore = "slow tier: needs docker-compose"]
 fn variables() {
     assert_agrees(&fixture("variables"), &[]);
     assert_agrees(&fixture("variables"), &[("SET", "outer"), ("COMPOSE_PROJECT_NAME", "other")]);

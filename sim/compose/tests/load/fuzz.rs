@@ -45,6 +45,6 @@ proptest! {
         let escaped = text.replace('$', "$$");
         let yaml = format!("services: {{a: {{image: a, environment: {{A: {escaped:?}}}}}}}");
         let project = load(&[("compose.yaml", &yaml)]).unwrap();
-        prop_assert_eq!(&project.services[0].environment["A"], &text);
+        prop_assert_eq!(&project.services[0].environment["A"], &Some(text));
     }
 }

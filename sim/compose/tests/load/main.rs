@@ -18,5 +18,5 @@ fn project(files: &[(&str, &str)]) -> tempfile::TempDir {
 }
 
 fn load(files: &[(&str, &str)]) -> Result<compose::Project, compose::Error> {
-    compose::load(&[project(files).path().to_owned()], &BTreeMap::new())
+    compose::load(&[project(files).path().to_owned()], &BTreeMap::new(), &BTreeMap::new())
 }

@@ -1,4 +1,4 @@
-//! Errors, notes and ignored keys.
+//! Errors, notes and the keys that are not modelled.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ fn all_refused_keys_are_reported_together() {
     let yaml = "services:
       api:
         image: api
-        network_mode: host
+        network_mode: 'service:db'
         enviroment: {}
         platform: linux/amd64
         volumes: [data:/data, ./engine.sock:/engine.sock]
@@ -29,7 +29,6 @@ fn all_refused_keys_are_reported_together() {
             "compose.yaml:5: services.api.enviroment: unknown key; did you mean `environment`?",
             "compose.yaml:7: services.api.volumes: cannot copy",
             "compose.yaml:8: services.db.platform",
-            "`data` is shared by `api` and `db`",
         ],
     );
 }
@@ -37,7 +36,7 @@ fn all_refused_keys_are_reported_together() {
 #[test]
 fn invalid_services_are_explained() {
     for (keys, expected) in [
-        ("scale: 2, volumes: [data:/data]", "2 replicas of `api`"),
+        ("volumes: [/var/run/docker.sock:/var/run/docker.sock]", "--scale api=0"),
         ("volumes: [dta:/data]", "did you mean `data`?"),
         ("depends_on: [api]", "api -> api"),
         ("depends_on: [db]", "no service `db`"),
@@ -48,7 +47,6 @@ fn invalid_services_are_explained() {
         ("healthcheck: {interval: 5}", "healthcheck.interval: expected a duration"),
         ("env_file: missing", "services.api.env_file: cannot read"),
         ("profiles: [debug]", "COMPOSE_PROFILES"),
-        ("command: a 192.0.2.1, networks: {a: {ipv4_address: 192.0.2.1}}", "uses 192.0.2.1"),
     ] {
         let yaml = format!("services: {{api: {{image: api, {keys}}}}}\nvolumes: {{data: {{}}}}");
         assert_fails(&yaml, &[expected]);
@@ -68,16 +66,46 @@ fn expansion_is_limited() {
 }
 
 #[test]
-fn harmless_differences_are_listed_once() {
+fn unmodelled_keys_are_listed_once() {
     let yaml = "services:
-      web: {image: web, tty: true, volumes: [.:/app], command: a 192.0.2.10}
-      api: {image: api, tty: true, volumes: [.:/app], networks: {a: {ipv4_address: 192.0.2.1}}}";
+      web: {image: web, mem_limit: 1g, labels: {a: b}, volumes: [.:/app]}
+      api: {image: api, mem_limit: 2g, volumes: [.:/app]}";
     let directory = project(&[("compose.yaml", yaml), ("compose.override.yaml", "[")]);
-    let project =
-        compose::load(&[directory.path().join("compose.yaml")], &BTreeMap::new()).unwrap();
+    let files = [directory.path().join("compose.yaml")];
+    let project = compose::load(&files, &BTreeMap::new(), &BTreeMap::new()).unwrap();
     assert_eq!(project.services[0].name, "web");
-    assert_eq!(project.ignored_keys, ["networks.ipv4_address", "tty"]);
-    let [unread, shared] = &project.notes[..] else { panic!("{:?}", project.notes) };
+    assert_eq!(project.unmodelled_keys, ["mem_limit"]);
+    let [unread] = &project.notes[..] else { panic!("{:?}", project.notes) };
     assert!(unread.contains("compose.override.yaml is not read"));
-    assert!(shared.contains("mounted by `web` and `api`"));
+}
+
+#[test]
+fn a_service_that_is_left_out_is_not_checked() {
+    let yaml = "services:
+      web: {image: web, depends_on: [proxy]}
+      proxy: {image: proxy, pid: host, volumes: [/var/run/docker.sock:/var/run/docker.sock]}";
+    let directory = project(&[("compose.yaml", yaml)]);
+    let load = |name: &str, count| {
+        let scales = BTreeMap::from([(name.to_string(), count), ("web".into(), 3)]);
+        compose::load(&[directory.path().into()], &BTreeMap::new(), &scales)
+    };
+    let [web] = &load("proxy", 0).unwrap().services[..] else { panic!("the proxy is left") };
+    assert_eq!(web.replicas, 3);
+    assert!(load("proxy", 1).unwrap_err().to_string().contains("--scale proxy=0"));
+    assert!(load("prxy", 0).unwrap_err().to_string().contains("prxy"));
+}
+
+#[test]
+fn files_load_in_the_encodings_that_compose_reads() {
+    let text = "\u{feff}services: {api: {image: caf\u{e9}, env_file: latin.env}}";
+    let utf16 = |encode: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(encode).collect();
+    for bytes in [text.as_bytes().to_vec(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+        let directory = project(&[]);
+        std::fs::write(directory.path().join("compose.yaml"), bytes).unwrap();
+        std::fs::write(directory.path().join("latin.env"), b"# caf\xe9\nA=1\n").unwrap();
+        let loaded = compose::load(&[directory.path().into()], &BTreeMap::new(), &BTreeMap::new());
+        let api = loaded.unwrap().services.remove(0);
+        assert_eq!(api.image, "caf\u{e9}");
+        assert_eq!(api.environment["A"].as_deref(), Some("1"));
+    }
 }

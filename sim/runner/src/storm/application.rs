@@ -1,18 +1,24 @@
 //! Turns a compose project into the `[cluster]` of a scenario: a group for each service, and a host
 //! for each replica.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+mod health;
+mod mounts;
+mod stock;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use compose::{Condition, Healthcheck, Mount, MountSource, Project, Restart, Service};
+use compose::{Condition, Healthcheck, Project, Restart, Service};
 use filesystem::CrashModel;
+use host::internal::addresses::{Attachment, Networks};
 use host::internal::quote_in_setting;
-use host::settings::Text;
-use programs::internal::ImageSettings;
+use host::settings::{Setting, Text};
+use programs::internal::{Image, ImageSettings};
 
 use super::paths::{ProjectPaths, path_from};
-use crate::builder::{Table, Value, join_words};
+use crate::builder::{Table, Value};
 use crate::error::Error;
 use crate::session::Session;
 
@@ -22,9 +28,7 @@ const DNS_LABEL_BYTES_MAX: usize = 63;
 const RESERVED_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
 /// The time to start for services that do not report their health.
 const BOOT_WITHOUT_HEALTHCHECK: Duration = Duration::from_secs(5);
-/// Docker runs the first health check after `interval`, by default 30 s. An entrypoint needs far less
-/// virtual time, and idle services cost CPU time.
-const FIRST_HEALTHCHECK_DELAY: Duration = Duration::from_secs(3);
+/// The time to start, besides what the health checks allow.
 const READY_WITHIN_MIN: Duration = Duration::from_secs(120);
 const SETTING_DURATION_MAX: Duration = Duration::from_secs(3600);
 
@@ -35,88 +39,213 @@ pub(super) struct Application {
     project: Project,
     /// The names of the services that have commands of a test template.
     test_services: Vec<String>,
+    /// The names of the services that the user only depends on.
+    third_party_services: Vec<String>,
+    /// The setting `volumes`, by service.
+    volumes: BTreeMap<String, String>,
+    /// By service.
+    previous_images: BTreeMap<String, String>,
 }
 
+/// The image of each service.
+type Images = BTreeMap<String, Arc<Image>>;
+
 impl Application {
-    pub fn load(session: &Session, files: &[PathBuf]) -> Result<Application, Error> {
+    pub fn load(
+        session: &Session,
+        files: &[PathBuf],
+        scales: &BTreeMap<String, u32>,
+    ) -> Result<Application, Error> {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let mut project = compose::load(files, &variables.collect())
+        let mut project = compose::load(files, &variables.collect(), scales)
             .map_err(|error| Error::invalid_data(error.to_string()))?;
-        project.services.retain(|service| service.replicas > 0);
         project.directory = project
             .directory
             .canonicalize()
             .map_err(|error| Error::io(&project.directory, &error))?;
-        if !project.ignored_keys.is_empty() {
-            project.notes.push(format!(
-                "these compose keys are ignored: {}",
-                project.ignored_keys.join(", ")
-            ));
+        if !project.unmodelled_keys.is_empty() {
+            let keys = project.unmodelled_keys.join(", ");
+            project.notes.push(format!("these compose keys are not modelled: {keys}"));
         }
         project.notes.iter().for_each(|note| session.emit_diagnostic(&format!("note: {note}\n")));
-        let mut application = Application { project, test_services: Vec::new() };
+        let mut application = Application {
+            project,
+            test_services: Vec::new(),
+            third_party_services: Vec::new(),
+            volumes: BTreeMap::new(),
+            previous_images: BTreeMap::new(),
+        };
         let host_count = application.host_count();
         if !(1..=HOSTS_MAX).contains(&host_count) {
             return Err(Error::invalid_data(format!(
-                "the services have {host_count} replicas in all; allowed: 1 to {HOSTS_MAX}"
+                "the services have {host_count} replicas in all; allowed: 1 to {HOSTS_MAX}. `--scale \
+                 SERVICE=COUNT` changes that"
             )));
         }
-        application.open_images(session)?;
-        application.check_health_conditions()?;
         application.check_host_names()?;
+        let images = application.for_each_service(Application::open_image)?;
+        application.apply_images(&images)?;
+        application.check_health_conditions()?;
+        for Service { name, image, .. } in &application.project.services {
+            let source = path_from(&application.project.directory, images[name].source.as_ref());
+            let role =
+                if application.third_party_services.contains(name) { " (third party)" } else { "" };
+            session.emit_diagnostic(&format!(
+                "{name}: image {image} from {}{role}\n",
+                source.display()
+            ));
+        }
         Ok(application)
     }
 
-    /// Reports all missing images together.
-    fn open_images(&mut self, session: &Session) -> Result<(), Error> {
-        let Project { services, directory, .. } = &mut self.project;
+    /// Reports the problems of all services together.
+    fn for_each_service<T>(
+        &self,
+        step: impl Fn(&Application, &Service) -> Result<T, String>,
+    ) -> Result<BTreeMap<String, T>, Error> {
+        let mut results = BTreeMap::new();
         let mut problems = Vec::new();
-        for service in services {
-            let settings = ImageSettings {
-                image: Text(service.image.clone()),
-                user: Text(service.user.clone().unwrap_or_default()),
-                group_add: Text::default(),
-                volumes: Text(volumes_setting(service, directory)),
-            };
-            let found = settings.open_image(directory);
-            let found = found.and_then(|it| Ok((it, settings.has_test_commands(directory)?)));
-            let (image, has_test_commands) = match found {
-                Ok(found) => found,
+        for service in &self.project.services {
+            match step(self, service) {
+                Ok(result) => _ = results.insert(service.name.clone(), result),
                 Err(why) => {
                     let build =
                         if service.is_built { " (built by `docker compose build`)" } else { "" };
                     problems.push(format!("service `{}`{build}: {why}", service.name));
-                    continue;
                 }
-            };
-            let source = path_from(directory, image.source.as_ref());
-            session.emit_diagnostic(&format!(
-                "{}: image {} from {}\n",
-                service.name,
-                service.image,
-                source.display()
-            ));
-            if service.healthcheck == Healthcheck::FromImage {
-                service.healthcheck = image
-                    .config
-                    .healthcheck
-                    .clone()
-                    .map_or(Healthcheck::Disabled, Healthcheck::Command);
             }
-            service.tcp_ports.extend(&image.config.exposed_tcp_ports);
-            self.test_services.extend(has_test_commands.then(|| service.name.clone()));
         }
-        if problems.is_empty() { Ok(()) } else { Err(Error::invalid_data(problems.join("\n"))) }
+        if problems.is_empty() {
+            Ok(results)
+        } else {
+            Err(Error::invalid_data(problems.join("\n")))
+        }
+    }
+
+    fn image_settings(&self, service: &Service) -> ImageSettings {
+        ImageSettings {
+            image: Text(service.image.clone()),
+            user: Text(service.user.clone().unwrap_or_default()),
+            group_add: Text(service.added_groups.join(" ")),
+            volumes: Text(self.volumes.get(&service.name).cloned().unwrap_or_default()),
+        }
+    }
+
+    fn open_image(&self, service: &Service) -> Result<Arc<Image>, String> {
+        self.image_settings(service).open_image(&self.project.directory)
+    }
+
+    /// Completes the services with what their images say.
+    fn apply_images(&mut self, images: &Images) -> Result<(), Error> {
+        for service in &mut self.project.services {
+            let config = &images[&service.name].config;
+            health::merge_with_image(service, config);
+            service.tcp_ports.extend(&config.exposed_tcp_ports);
+        }
+        self.volumes = mounts::settings(&self.project, images);
+        let has_commands = self.for_each_service(|application, service| {
+            application.image_settings(service).has_test_commands(&application.project.directory)
+        })?;
+        self.test_services = has_commands.into_iter().filter(|it| it.1).map(|it| it.0).collect();
+        let servers = self.project.services.iter().filter(|it| !self.is_test_client(it));
+        let (stock, own): (Vec<_>, Vec<_>) =
+            servers.partition(|service| stock::is_stock(service, &images[&service.name].config));
+        // Whoever runs nothing but stock software is testing that.
+        if own.iter().any(|service| !self.is_job(service)) {
+            self.third_party_services = stock.iter().map(|service| service.name.clone()).collect();
+        }
+        Ok(())
+    }
+
+    /// Handles `--previous`, whose value is `SERVICE=IMAGE` or `IMAGE`. It applies to all services that
+    /// have the same image now, unless a later one names them.
+    pub fn set_previous(&mut self, session: &Session, text: &str) -> Result<(), Error> {
+        let services = &self.project.services;
+        let named = text.split_once('=');
+        let image = named.map_or(text, |(_, image)| image);
+        let current = match named {
+            Some((name, _)) => {
+                let service = services.iter().find(|it| it.name == name);
+                &service
+                    .ok_or_else(|| {
+                        Error::usage(format!("--previous: there is no service `{name}`"))
+                    })?
+                    .image
+            }
+            None => self.successor_of(image)?,
+        }
+        .clone();
+        for service in services.iter().filter(|it| it.image == current) {
+            let is_named = named.is_some_and(|(name, _)| name == service.name);
+            if !is_named && self.previous_images.contains_key(&service.name) {
+                continue;
+            }
+            let settings =
+                ImageSettings { image: Text(image.into()), ..self.image_settings(service) };
+            settings
+                .open_image(&self.project.directory)
+                .map_err(|why| Error::invalid_data(format!("--previous: {why}")))?;
+            session.emit_diagnostic(&format!("{}: upgraded from {image}\n", service.name));
+            self.previous_images.insert(service.name.clone(), image.into());
+        }
+        Ok(())
+    }
+
+    /// The image with the same repository as `previous`, or else the only one of the user's own.
+    fn successor_of(&self, previous: &str) -> Result<&String, Error> {
+        let images = |is_wanted: &dyn Fn(&Service) -> bool| -> BTreeSet<&String> {
+            self.project.services.iter().filter(|it| is_wanted(it)).map(|it| &it.image).collect()
+        };
+        let related = images(&|it| stock::repository(&it.image) == stock::repository(previous));
+        let own =
+            images(&|it| !self.third_party_services.contains(&it.name) && !self.is_test_client(it));
+        let only =
+            [related, own].into_iter().find(|it| it.len() == 1).and_then(|mut it| it.pop_first());
+        only.ok_or_else(|| {
+            Error::usage(format!(
+                "--previous: say which service ran `{previous}`, as in `SERVICE={previous}`"
+            ))
+        })
+    }
+
+    /// The groups that have a previous version, each after those that it depends on. Jobs such as
+    /// migrations come as early as they can.
+    pub fn upgraded_groups(&self) -> Vec<String> {
+        let mut left: Vec<&Service> = self.project.services.iter().collect();
+        left.sort_by_key(|service| !self.is_job(service));
+        let mut groups = Vec::new();
+        while let Some(index) = left.iter().position(|service| {
+            service.depends_on.iter().all(|it| left.iter().all(|other| other.name != it.service))
+        }) {
+            let name = &left.remove(index).name;
+            groups.extend(self.previous_images.contains_key(name).then(|| self.group_name(name)));
+        }
+        groups
+    }
+
+    /// Whether any service keeps files outside its container. Otherwise the file is not meant to
+    /// outlast a re-creation.
+    pub fn has_lasting_files(&self) -> bool {
+        self.project.services.iter().flat_map(|it| &it.mounts).any(mounts::is_meant_to_last)
+    }
+
+    pub fn has_third_party(&self) -> bool {
+        !self.third_party_services.is_empty()
+    }
+
+    fn is_job(&self, service: &Service) -> bool {
+        self.conditions_on(service).any(|it| it == Condition::Completed)
     }
 
     /// Compose refuses to wait for the health of a service that has no check.
     fn check_health_conditions(&self) -> Result<(), Error> {
         let mut unchecked =
             self.project.services.iter().filter(|it| it.healthcheck == Healthcheck::Disabled);
-        match unchecked
-            .find(|service| self.conditions_on(service).any(|it| it == Condition::Healthy))
-        {
+        let dependencies = self.project.services.iter().flat_map(|it| &it.depends_on);
+        let awaited =
+            dependencies.filter(|it| it.condition == Condition::Healthy && it.is_required);
+        match unchecked.find(|service| awaited.clone().any(|it| it.service == service.name)) {
             Some(Service { name, .. }) => Err(Error::invalid_data(format!(
                 "a service waits until `{name}` is healthy, but `{name}` has no `healthcheck`"
             ))),
@@ -126,8 +255,10 @@ impl Application {
 
     /// The hosts, such as `n2`, whose names `service` uses for itself.
     fn claimed_hosts(&self, service: &Service) -> Vec<String> {
-        let names: Vec<&String> =
-            service.aliases.iter().chain(&service.hostname).chain([&service.name]).collect();
+        let aliases =
+            service.networks.iter().flat_map(|it| &it.aliases).chain(&service.link_aliases);
+        let own = service.hostname.iter().chain(&service.container_name).chain([&service.name]);
+        let names: Vec<&String> = aliases.chain(own).collect();
         (1..=self.host_count())
             .map(|number| format!("n{number}"))
             .filter(|host| names.contains(&host))
@@ -153,7 +284,7 @@ impl Application {
     /// What the other services wait for in `service`.
     fn conditions_on(&self, service: &Service) -> impl Iterator<Item = Condition> {
         let all = self.project.services.iter().flat_map(|it| &it.depends_on);
-        all.filter(|(name, _)| *name == service.name).map(|(_, condition)| *condition)
+        all.filter(|it| it.service == service.name).map(|it| it.condition)
     }
 
     pub fn name(&self) -> &str {
@@ -187,16 +318,14 @@ impl Application {
         crash_model: CrashModel,
         client_port: Option<u16>,
     ) -> Vec<(String, Table)> {
-        let awaited = self.project.services.iter().filter_map(|service| service.healthy_within);
-        let ready_within = awaited
-            .fold(Duration::ZERO, Duration::saturating_add)
-            .clamp(READY_WITHIN_MIN, SETTING_DURATION_MAX);
+        let awaited = self.project.services.iter().map(health::time_to_verdict);
+        let ready_within =
+            awaited.fold(READY_WITHIN_MIN, Duration::saturating_add).min(SETTING_DURATION_MAX);
         let config = Table::new()
             .set("project", paths.directory_setting(&self.project.directory))
             .set("crash_model", crash_model.word())
-            .set("ready_after", FIRST_HEALTHCHECK_DELAY)
-            .set("ready_timeout", Duration::from_secs(30))
-            .set("ready_within", ready_within);
+            .set("ready_within", ready_within)
+            .set_some("not_modelled", Some(self.project.unmodelled_keys.join(", ")));
         let mut tables = vec![("cluster.config".to_string(), config)];
         let mut services: Vec<&Service> = self.project.services.iter().collect();
         services.sort_by_key(|it| !client_port.is_some_and(|port| it.tcp_ports.contains(&port)));
@@ -219,8 +348,12 @@ impl Application {
         let entrypoint = service.entrypoint.as_deref();
         let entrypoint =
             entrypoint.map(|words| if words.is_empty() { "''".into() } else { line(words) });
-        let variables: Vec<_> =
-            service.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let variable = |(name, value): (&String, &Option<String>)| {
+            value.as_ref().map_or(name.clone(), |value| format!("{name}={value}"))
+        };
+        let variables: Vec<_> = service.environment.iter().map(variable).collect();
+        let extra_hosts =
+            service.extra_hosts.iter().map(|(name, address)| format!("{name}={address}"));
         let ready = match &service.healthcheck {
             Healthcheck::Command(words) => Some(format!("command:{}", line(words))),
             _ => None,
@@ -232,47 +365,59 @@ impl Application {
             Restart::Always => "always".into(),
         };
         let limited = |time: Option<Duration>| time.map(|it| it.min(SETTING_DURATION_MAX));
-        let mut aliases = service.aliases.clone();
-        aliases.extend(Some(service.name.clone()).filter(|name| self.group_name(name) != *name));
-        let container_name = format!("{}-{}-1", self.name(), service.name);
-        aliases.extend(
-            Some(container_name)
-                .filter(|name| service.replicas == 1 && name.len() <= DNS_LABEL_BYTES_MAX),
-        );
         Table::new()
             .set("hosts", Value::list(hosts))
             .set_some("image", Some(service.image.as_str()))
+            .set_some("previous_image", self.previous_images.get(&service.name).map(String::as_str))
             .set_some("entrypoint", entrypoint)
             .set_some("run", service.command.as_deref().map(line))
             .set_some("env", Some(line(&variables)))
             .set_some("user", service.user.as_deref())
+            .set_some("group_add", Some(service.added_groups.join(" ")))
             .set_some("folder", service.working_dir.as_deref())
-            .set_some("volumes", Some(volumes_setting(service, &self.project.directory)))
+            .set_some("volumes", self.volumes.get(&service.name).map(String::as_str))
             .set_some("hostname", service.hostname.as_deref())
-            .set_some("aliases", Some(aliases.join(" ")))
+            .set_some("aliases", Some(self.aliases(service).join(" ")))
+            .set("networks", networks(service).show())
+            .set_some("extra_hosts", Some(extra_hosts.collect::<Vec<_>>().join(" ")))
             .set_some("depends_on", Some(self.dependencies(service)))
             .set_some("ready", ready)
-            .set_some(
-                "ready_timeout",
-                limited(service.healthcheck_timeout.filter(|it| !it.is_zero())),
-            )
+            .set_all(health::settings(service))
             .set("restart", restart)
             .set_some("stdin_open", service.keeps_stdin_open.then_some("on"))
             .set_some("pid_1", service.init.then_some("off"))
             .set_some("stop_signal", service.stop_signal.as_deref())
             .set_some("stop_grace_period", limited(service.stop_grace_period))
             .set_some("fault_free", self.is_test_client(service).then_some("on"))
+            .set_some(
+                "third_party",
+                self.third_party_services.contains(&service.name).then_some("on"),
+            )
+    }
+
+    /// The names that resolve to the service on all of its networks, besides that of its group.
+    fn aliases(&self, service: &Service) -> Vec<String> {
+        let own = Some(service.name.clone()).filter(|name| self.group_name(name) != *name);
+        let replica = format!("{}-{}-{{#}}", self.name(), service.name);
+        let container = service.container_name.clone().unwrap_or(replica);
+        // Docker accepts such a name, but no resolver can ask for it.
+        let is_label = |it: &str| (1..=DNS_LABEL_BYTES_MAX).contains(&it.len());
+        let mut aliases = service.link_aliases.clone();
+        aliases.extend(own.into_iter().chain([container]));
+        aliases.retain(|name| name.split('.').all(is_label));
+        aliases
     }
 
     fn dependencies(&self, service: &Service) -> Value {
-        let present = service.depends_on.iter().filter(|(name, _)| self.has_service(name));
-        Value::words(present.map(|(name, condition)| {
-            let suffix = match condition {
+        let present = service.depends_on.iter().filter(|it| self.has_service(&it.service));
+        Value::words(present.map(|dependency| {
+            let suffix = match dependency.condition {
                 Condition::Started => ":started",
+                Condition::Healthy if dependency.is_required => ":healthy",
                 Condition::Healthy => "",
                 Condition::Completed => ":completed",
             };
-            self.group_name(name) + suffix
+            self.group_name(&dependency.service) + suffix
         }))
     }
 
@@ -322,19 +467,11 @@ impl Application {
     }
 }
 
-fn volumes_setting(service: &Service, directory: &Path) -> String {
-    let root = service.is_read_only.then(|| "/:ro".to_string());
-    join_words(root.into_iter().chain(service.mounts.iter().map(
-        |Mount { source, target, is_read_only }| {
-            let source = match source {
-                MountSource::Bind(path) if path.exists() => {
-                    format!("{}:", path_from(directory, path).display())
-                }
-                // Docker creates a missing source as an empty directory.
-                MountSource::Bind(_) | MountSource::Volume => String::new(),
-                MountSource::Tmpfs => "tmpfs:".into(),
-            };
-            format!("{source}{target}{}", if *is_read_only { ":ro" } else { "" })
-        },
-    )))
+fn networks(service: &Service) -> Networks {
+    let convert = |it: &compose::Attachment| Attachment {
+        network: it.network.replace([' ', ':'], "_"),
+        aliases: it.aliases.clone(),
+        address: it.address,
+    };
+    Networks(service.networks.iter().map(convert).collect())
 }

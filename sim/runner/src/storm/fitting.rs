@@ -167,8 +167,10 @@ impl StormConfig {
     pub(super) fn pace(&self) -> Pace {
         let length = match self.client_command {
             _ if !self.may_lengthen_load => LoadLength::Fixed,
-            // A test's own faults must not come after the end of the load.
-            None if self.fault_tables.is_empty() => LoadLength::FollowsRequests,
+            // A test's own faults and an upgrade must not come after the end of the load.
+            None if self.fault_tables.is_empty() && self.previous_command.is_none() => {
+                LoadLength::FollowsRequests
+            }
             _ => LoadLength::FollowsFailover,
         };
         Pace::new(self.load_duration, length, self.probe_report.timing.failover)

@@ -1,0 +1,105 @@
+//! The faults that a storm adds for an application: what happens to services in production, besides
+//! the short faults that any server gets.
+
+use std::time::Duration;
+
+use super::application::Application;
+use crate::builder::Table;
+use crate::default_faults::{CLIENT_START_DELAY, fault_during_load};
+
+/// The share of the faults with a random target that may hit third-party software.
+const THIRD_PARTY_SHARE: &str = "20%";
+/// Longer than any rollout, which ends by itself.
+const ROLLOUT_MAX: &str = "1h";
+
+/// Aims a fault mostly at the user's own services.
+pub(super) fn at_own_services(fault: Table, application: &Application) -> Table {
+    fault.set_some("third_party", application.has_third_party().then_some(THIRD_PARTY_SHARE))
+}
+
+/// The faults on the names of services.
+pub(super) fn name_faults(load_end: Duration) -> [Table; 3] {
+    let once = |kind, lasts| fault_during_load(kind, load_end, lasts, "25%");
+    [
+        once("dns_error", "100ms..2s").set("response", "servfail|nxdomain|none"),
+        once("dns_slow", "500ms..3s").set("adds", "100ms..3s"),
+        once("address_change", "20ms..500ms"),
+    ]
+}
+
+/// Outages, deployments, and faults in calls and in the first start. A test template gets none of the
+/// last kind, because Antithesis promises that faults wait for `setup_complete`.
+pub(super) fn application_faults(
+    application: &Application,
+    load_end: Duration,
+    has_boot_faults: bool,
+) -> Vec<Table> {
+    let own = |fault| at_own_services(fault, application);
+    let long = |kind, chance| {
+        fault_during_load(kind, load_end, "10s..60s", chance).set("extends_load", true)
+    };
+    let rollout =
+        |change, chance| own(rollout(change, CLIENT_START_DELAY..load_end).set("chance", chance));
+    let mut faults = vec![
+        long("crash", "20%").heading("Outages of any service, which outlast timeouts and retries."),
+        long("stop", "15%"),
+        long("pause", "10%"),
+        rollout("restart", "10%").set("on", "each").heading("Deployments."),
+    ];
+    faults.extend(
+        application.has_lasting_files().then(|| rollout("recreate", "15%").set("on", "each")),
+    );
+    if application.host_count() > 1 {
+        let in_call = |kind: &str, lasts: &str| {
+            let fault =
+                Table::of_kind(kind).set("on", "there").set("lasts", lasts).set("chance", "25%");
+            own(fault.set_all([("when.request", "."), ("when.nth", "1..80"), ("times", "1..2")]))
+        };
+        faults.extend([
+            long("network_partition", "10%").heading("A service that is unreachable, or slow."),
+            long("link_slow", "15%").set("adds", "100ms..500ms|500ms..5s"),
+            in_call("crash", "20ms..500ms")
+                .heading("After a request has arrived, and before its reply."),
+            in_call("connection_reset", "1ms..100ms"),
+            in_call("link_holds", "500ms..3s"),
+        ]);
+    }
+    if has_boot_faults {
+        let kill = |key: &str, trigger: &str, nth: &str, chance: &str| {
+            let fault = Table::of_kind("crash").set("on", "there").set("during", "boot");
+            let fault = fault.set_all([
+                (key, trigger),
+                ("when.nth", nth),
+                ("lasts", "100ms..1s"),
+                ("chance", chance),
+            ]);
+            // The entrypoints of stock images do not survive a kill while they initialise.
+            fault.set_some("third_party", application.has_third_party().then_some("0%"))
+        };
+        faults.extend([
+            kill("when.event", "printed", "1..6", "8%")
+                .heading("A kill in the first start, or in a migration."),
+            kill("when.event", "syncing", "1..8", "8%"),
+        ]);
+        faults.extend(
+            (application.host_count() > 1).then(|| kill("when.request", ".", "1..30", "15%")),
+        );
+    }
+    faults
+}
+
+fn rollout(change: &str, when: std::ops::Range<Duration>) -> Table {
+    let fault = Table::of_kind("rollout").set("change", change).set("when", when);
+    fault.set("lasts", ROLLOUT_MAX).set("extends_load", true)
+}
+
+/// The rolling upgrade of `hosts`, in every seed. It begins in the middle of the load, so that each
+/// version writes and reads.
+pub(super) fn upgrade(hosts: &str, load_end: Duration, pause: Duration) -> Table {
+    let load = load_end.saturating_sub(CLIENT_START_DELAY);
+    rollout("upgrade", CLIENT_START_DELAY + load / 4..CLIENT_START_DELAY + load / 2)
+        .set("on", hosts)
+        .set("pause", pause..2 * pause)
+        .set("within", "10min")
+        .heading("The hosts start with their previous version.")
+}

@@ -1,0 +1,211 @@
+//! Tests the faults that applications meet: outages, deployments, upgrades, and kills in the first start
+//! and in calls.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use super::clusters::{assert_output, times_of};
+use super::compose::assert_storm;
+use super::engine::write_services;
+use crate::program::scratch_dir;
+
+const STORM: &str = "storm --compose . --client true --duration 2s --jobs 1 --save s.toml";
+
+/// Runs the application with only this fault, and checks its exit code and its output.
+#[track_caller]
+fn assert_under(directory: &Path, fault: &str, code: i32, texts: &[&str]) -> String {
+    assert_storm(directory, &format!("{STORM} --calm --final-fault none --seed 0"), 0, &[]);
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    let keys = fault.replace("; ", "\n");
+    fs::write(directory.join("s.toml"), format!("{saved}\n[[fault]]\n{keys}")).unwrap();
+    assert_output(directory, "run s.toml --trace full", code, texts)
+}
+
+fn rollout(change: &str) -> String {
+    format!("kind = 'rollout'; change = '{change}'; when = '1s'; lasts = '1h'; extends_load = true")
+}
+
+/// It fails if it finds its marker in the volume, but not its data in `directory`.
+fn store_in(directory: &str) -> String {
+    format!(
+        "if test -e /v/marker; then cat {directory}/data; fi; touch {directory}/data; sync; touch /v/marker"
+    )
+}
+
+#[test]
+fn a_new_container_has_only_the_volumes_of_the_old_one() {
+    for keys in ["volumes: ['v:/v']", "volumes: ['v:/v', 'v:/again']"] {
+        let write = |path| {
+            write_services("deploy_recreate", "volumes: {v: {}}", &[("a", keys, &store_in(path))])
+        };
+        assert_under(&write("/v"), &rollout("recreate"), 0, &["re-creates n1"]);
+        assert_under(&write("/app"), &rollout("restart"), 0, &["restarts n1"]);
+        assert_under(&write("/app"), &rollout("recreate"), 3, &["outside its volumes: /app/data"]);
+    }
+}
+
+#[test]
+fn a_rollout_waits_for_each_replica_to_be_healthy() {
+    let keys = "scale: 2, tmpfs: /tmp, healthcheck: {test: test -e /tmp/up, interval: 1s, start_period: 1m}";
+    let directory =
+        write_services("deploy_rolling", "", &[("a", keys, "echo begins; sleep 8; touch /tmp/up")]);
+    let trace = assert_under(&directory, &rollout("restart"), 0, &[]);
+    let [.., first, second] = times_of(&trace, "begins")[..] else { panic!("{trace}") };
+    assert!((9.0..14.0).contains(&(second - first)), "{trace}");
+}
+
+#[test]
+fn a_migration_must_survive_a_kill() {
+    let api = ("api", "depends_on: {migrate: {condition: service_completed_successfully}}", "");
+    let write = |lock: &str| {
+        let script = format!("{lock}; echo migrating; sleep 1; rm -r /app/lock; exit");
+        write_services("deploy_migration", "", &[("migrate", "", &script), api])
+    };
+    let kill = "kind = 'crash'; on = 'there'; when.printed = 'migrating'; lasts = '100ms'";
+    let in_boot = format!("{kill}; during = 'boot'");
+    assert_under(&write("mkdir -p /app/lock"), &in_boot, 0, &[]);
+    assert_under(&write("mkdir /app/lock"), &in_boot, 3, &["File exists"]);
+    assert_under(&write("mkdir /app/lock"), kill, 6, &["during"]);
+}
+
+/// A worker that stops for good after `tries` failed calls, a second apart.
+fn write_worker(name: &str, tries: u32) -> std::path::PathBuf {
+    let script = format!(
+        "touch /tmp/up; failures=0
+         while test $failures -lt {tries}; do
+             sleep 1; if peer dial db:80; then failures=0; else failures=$((failures + 1)); fi
+         done; rm /tmp/up"
+    );
+    let worker = ("worker", "healthcheck: {test: test -e /tmp/up, interval: 1s}", &*script);
+    write_services(name, "", &[("db", "", "peer listen 0.0.0.0:80"), worker])
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn the_default_faults_have_outages_that_outlast_retries() {
+    assert_storm(
+        &write_worker("deploy_outage", 12),
+        &format!("{STORM} --seeds 0..40"),
+        2,
+        &["not ready again"],
+    );
+    assert_storm(&write_worker("deploy_outage", 9999), &format!("{STORM} --seeds 0..40"), 0, &[]);
+}
+
+#[test]
+fn a_failure_inside_a_dependency_comes_with_the_setting_that_spares_it() {
+    let script = "test -s /app/pid || not test -e /app/pid; sleep 6; echo 1 > /app/new; sync /app; mv /app/new /app/pid; sync /app";
+    let directory =
+        write_services("deploy_third_party", "", &[("db", "", script), ("api", "", "")]);
+    let fault = "kind = 'power_loss'; on = '{db}'; when = '2s'; lasts = '100ms'";
+    assert_storm(
+        &directory,
+        &format!("{STORM} --calm --final-fault none --seed 0 --crash-model posix"),
+        0,
+        &[],
+    );
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    fs::write(
+        directory.join("s.toml"),
+        format!("{saved}\n[[fault]]\n{}", fault.replace("; ", "\n")),
+    )
+    .unwrap();
+    let sweep = "sweep s.toml --seeds 0..6 --jobs 1 --set cluster.group.db.third_party=true";
+    assert_output(&directory, &format!("{sweep} --out a --failed-seeds failed"), 3, &[]);
+    let failed = fs::read_to_string(directory.join("failed")).unwrap();
+    let run = format!(
+        "run s.toml --seed {} --set cluster.group.db.third_party=true",
+        failed.lines().next().unwrap()
+    );
+    let setting = "cluster.group.db.battery_backed=true";
+    assert_output(&directory, &run, 3, &["inside the dependency `db`", setting]);
+    assert_output(&directory, &format!("{sweep} {setting} --out b"), 0, &[]);
+}
+
+#[test]
+fn seeds_share_the_first_start_of_a_dependency_unless_a_fault_could_hit_it() {
+    let script = "test -e /app/id || { cat /proc/sys/kernel/random/uuid > /app/id; cat /lib/*/libc.so.6 > /app/data; }
+        echo has $(cat /app/id); exec peer listen 0.0.0.0:80";
+    let directory = write_services("deploy_shared_start", "", &[("db", "", script)]);
+    assert_under(
+        &directory,
+        "kind = 'crash'; on = 'one'; when = '1s'; lasts = '1s'; during = 'boot'; chance = '0%'; third_party = '0%'",
+        0,
+        &[],
+    );
+    let ids = |settings: &str| {
+        let id = |seed| {
+            let logs = assert_output(
+                &directory,
+                &format!("run s.toml --logs --seed {seed} --set {settings}"),
+                0,
+                &[],
+            );
+            logs.rsplit_once("| has ").unwrap().1[..36].to_string()
+        };
+        [1, 2].map(id)
+    };
+    let [first, second] = ids("cluster.group.db.third_party=true");
+    assert_eq!(first, second);
+    for settings in [
+        "cluster.group.db.third_party=false",
+        "cluster.group.db.third_party=true fault.0.third_party=1%",
+    ] {
+        let [first, second] = ids(settings);
+        assert_ne!(first, second);
+    }
+    assert_output(
+        &directory,
+        "verify s.toml --seeds 0..2 --set cluster.group.db.third_party=true",
+        0,
+        &[],
+    );
+}
+
+#[test]
+fn an_upgrade_meets_old_data_and_mixed_versions() {
+    let directory = scratch_dir("deploy_upgrade");
+    let write = |name: &str, accepted: &str| {
+        let script = format!(
+            "#!/bin/sh\necho $1 runs {name}\ntest ! -e format || grep -E '{accepted}' format || exit 1\n\
+             echo {name} > format; sync; exec sleep 9999"
+        );
+        fs::write(directory.join(name), script).unwrap();
+        fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    };
+    write("old", "old");
+    write("new", "old|new");
+    let storm = |options| {
+        format!(
+            "storm --hosts 2 --client true --calm --seed 0 --save s.toml {options} -- ./new {{host}}"
+        )
+    };
+    assert_output(&directory, &storm("--previous ./old"), 0, &[]);
+    let trace = assert_output(&directory, "run s.toml --trace full", 0, &[]);
+    let [old, first, second] =
+        ["n2 runs old", "n1 runs new", "n2 runs new"].map(|it| times_of(&trace, it)[0]);
+    assert!(old < 1.0 && first > 2.0 && second > first + 1.0, "{trace}");
+    write("new", "new");
+    assert_output(&directory, &storm(""), 0, &[]);
+    assert_output(&directory, &storm("--previous ./old"), 3, &["upgrades n1"]);
+}
+
+#[test]
+fn an_application_is_upgraded_from_its_previous_image() {
+    let api = "if test -e /v/old; then test ! -e /app/mine; else touch /v/old /app/mine; sync; fi";
+    let services = [
+        (
+            "api",
+            "volumes: ['v:/v'], depends_on: {migrate: {condition: service_completed_successfully}}",
+            api,
+        ),
+        ("migrate", "", "echo migrates; exit"),
+    ];
+    let directory = write_services("deploy_previous", "volumes: {v: {}}", &services);
+    let storm = format!("{STORM} --calm --final-fault none --seed 0 --previous");
+    assert_storm(&directory, &format!("{storm} images/test.tar"), 0, &["migrate: upgraded from"]);
+    let trace = assert_output(&directory, "run s.toml --trace full", 0, &["upgrades n2/migrate"]);
+    assert_eq!(times_of(&trace, "migrates").len(), 2, "{trace}");
+    assert_storm(&directory, &format!("{storm} web=images/test.tar"), 64, &["no service `web`"]);
+}

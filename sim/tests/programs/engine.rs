@@ -1,0 +1,158 @@
+//! Tests that containers have the volumes, the networks and the health checks that Docker gives them.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::clusters::{assert_output, times_of};
+use super::compose::{assert_storm, write_project};
+
+const CALM: &str = "storm --compose . --client true --calm --final-fault none --seed 0 --duration 2s --save s.toml";
+
+/// Services of the test image, each with a name, more keys and a script. The first command of a script
+/// that fails makes its service exit.
+pub fn write_services(name: &str, top: &str, services: &[(&str, &str, &str)]) -> PathBuf {
+    let mut compose = format!("name: p\n{top}\nservices:\n");
+    for (name, keys, script) in services {
+        let script = format!("not() {{ if \"$@\"; then exit 9; fi; }}\n{script}\nexec sleep 9999");
+        let script = serde_json::to_string(&script.replace('$', "$$")).unwrap();
+        compose += &format!(
+            "  {name}: {{image: test, init: true, command: [sh, -ec, {script}], {keys}}}\n"
+        );
+    }
+    write_project(name, &compose)
+}
+
+#[track_caller]
+fn assert_all_succeed(name: &str, top: &str, services: &[(&str, &str, &str)]) {
+    let scripts: Vec<_> =
+        services.iter().map(|it| format!("{}\necho reached the end", it.2)).collect();
+    let services: Vec<_> =
+        services.iter().zip(&scripts).map(|(it, script)| (it.0, it.1, &**script)).collect();
+    let directory = write_services(name, top, &services);
+    fs::create_dir_all(directory.join("files/inner")).unwrap();
+    fs::write(directory.join("files/inner/given"), "given\n").unwrap();
+    assert_storm(&directory, CALM, 0, &[]);
+    let logs = assert_output(&directory, "run s.toml --logs", 0, &[]);
+    for (name, ..) in services {
+        assert!(logs.contains(&format!("/{name} out | reached the end")), "{name}: {logs}");
+    }
+}
+
+#[test]
+fn a_shared_volume_has_one_set_of_files_locks_sockets_and_pages() {
+    let first = "echo one > /app/cache/new; echo own > /tmp/own
+        peer lock /app/cache/lock 2 & peer listen /app/cache/socket & peer lock /tmp/lock 9 &
+        sleep 2; peer store /app/cache/page &";
+    let second = "sleep 1; grep one /mnt/new; grep original /mnt/file; not test -e /tmp/own
+        not peer lock /mnt/lock 0; peer lock /tmp/lock 0; peer dial /mnt/socket
+        peer await /mnt/page; sleep 1; peer lock /mnt/lock 0; cd /mnt; test $(pwd -P) = /mnt";
+    assert_all_succeed(
+        "engine_volume",
+        "volumes: {v: {}}",
+        &[("a", "volumes: ['v:/app/cache']", first), ("b", "volumes: ['v:/mnt']", second)],
+    );
+}
+
+#[test]
+fn overlapping_binds_and_volumes_from_are_shared_between_users() {
+    assert_all_succeed(
+        "engine_binds",
+        "",
+        &[
+            (
+                "a",
+                "volumes: ['./files:/f', '/f/own', './missing:/app/cache']",
+                "sleep 1; grep app /f/inner/given; echo a > /f/own/x; not test -e /app/cache/file",
+            ),
+            ("b", "user: app, volumes: ['./files/inner:/i']", "echo app >> /i/given; touch /i/new"),
+            (
+                "c",
+                "volumes_from: ['a:ro']",
+                "sleep 2; grep a /f/own/x; ls /f/inner/new; not touch /f/x",
+            ),
+            ("d", "volumes: ['./files:/f:ro']", "sleep 2; not test -e /f/own/x"),
+        ],
+    );
+}
+
+#[test]
+fn containers_that_share_a_volume_lose_power_together() {
+    let start = "echo start; test -e /v/$0 || { touch /v/$0; sync; }";
+    let services = [
+        ("a", "volumes: ['v:/v']", start),
+        ("b", "volumes: ['v:/v']", start),
+        ("c", "", "echo start"),
+    ];
+    let directory = write_services("engine_power", "volumes: {v: {}}", &services);
+    assert_storm(&directory, CALM, 0, &[]);
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    for (kind, expected) in [("crash", [2, 1, 1]), ("power_loss", [2, 2, 1])] {
+        let fault = format!("[[fault]]\nkind = '{kind}'\non = '{{a}}'\nwhen = '1s'\nlasts = '1s'");
+        fs::write(directory.join("s.toml"), format!("{saved}\n{fault}")).unwrap();
+        let logs = assert_output(&directory, "run s.toml --logs", 0, &[]);
+        let count = |name| logs.matches(&format!("/{name} out | start")).count();
+        assert_eq!(["a", "b", "c"].map(count), expected, "{logs}");
+    }
+}
+
+#[test]
+fn networks_separate_services_and_have_names_of_their_own() {
+    let networks = "networks: {front: {}, back: {ipam: {config: [{subnet: 192.0.2.0/24}]}}}";
+    let api = "sleep 1; peer dial store:80; peer dial 192.0.2.7:80; peer dial db.p_back:80
+        peer dial p-web-2:80; not lookup job; grep 192.0.2.9 /etc/hosts";
+    let web = "peer listen 0.0.0.0:80 & sleep 1; lookup api; not lookup db; not lookup store
+        not peer dial 192.0.2.7:80";
+    assert_all_succeed(
+        "engine_networks",
+        networks,
+        &[
+            (
+                "db",
+                "networks: {back: {aliases: [store], ipv4_address: 192.0.2.7}}",
+                "peer listen 192.0.2.7:80 & sleep 1; grep '070200C0:0050 00000000:0000 0A' /proc/net/tcp",
+            ),
+            ("api", "networks: [front, back], extra_hosts: ['bank=192.0.2.9']", api),
+            ("web", "networks: [front], scale: 2", web),
+            ("job", "networks: [back]", "echo reached the end; exit"),
+        ],
+    );
+}
+
+#[test]
+fn a_container_has_the_environment_and_the_limits_of_its_file() {
+    let keys = "user: app, group_add: ['99'], environment: [GREETING], tmpfs: ['/small:size=8k', '/app/old'],
+      configs: [{source: c, target: /etc/c, mode: 0o400, uid: '70'}]";
+    let script = "test -e /.dockerenv; test -z ${GREETING+set}; id -G | grep 99; grep 'a, b: {c|d} 5%' /etc/c
+        cat /etc/passwd > /small/x; not touch /app/old/x; not test -e /app/old/nested
+        touch /tmp/y; cat /bin/sh > /tmp/y; if cat /bin/sh > /small/y; then exit 9; fi";
+    assert_all_succeed(
+        "engine_process",
+        "configs: {c: {content: 'a, b: {c|d} 5%'}}",
+        &[("a", keys, script)],
+    );
+}
+
+/// A database that takes 45 s for each start, with the given options of its health check.
+fn write_slow_database(name: &str, options: &str) -> PathBuf {
+    let keys = format!("tmpfs: /tmp, healthcheck: {{test: test -e /tmp/up, {options}}}");
+    let api = ("api", "depends_on: {db: {condition: service_healthy}}", "echo api starts");
+    write_services(name, "", &[("db", &keys, "sleep 45; touch /tmp/up"), api])
+}
+
+#[test]
+fn a_health_check_has_its_own_timing_in_each_start() {
+    let directory = write_slow_database(
+        "engine_health",
+        "start_period: 180s, start_interval: 20s, interval: 1s",
+    );
+    assert_storm(&directory, &CALM.replace("--final-fault none", ""), 0, &[]);
+    let trace = assert_output(&directory, "run s.toml --trace full", 0, &[]);
+    assert!((60.0..61.0).contains(&times_of(&trace, "api starts")[0]), "{trace}");
+}
+
+#[test]
+fn compose_gives_up_on_an_unhealthy_dependency() {
+    let directory = write_slow_database("engine_unhealthy", "interval: 10s, retries: 4");
+    assert_storm(&directory, CALM, 6, &["unhealthy"]);
+    assert_storm(&directory, &format!("{CALM} --set cluster.group.db.ready_retries=5"), 0, &[]);
+}
