@@ -32,6 +32,7 @@ mod account;
 #[cfg(not(without_compat))]
 mod compat;
 mod datum;
+mod exact_json;
 mod history;
 mod judgement;
 pub mod kafka;
@@ -46,6 +47,7 @@ mod ways;
 /// What only Wavetank's own crates need. It may change in any version.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::exact_json::parse_json;
     pub use crate::recorded::error::JudgeError;
     pub use crate::recorded::report::judge_recording;
 }

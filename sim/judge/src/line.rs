@@ -102,7 +102,7 @@ impl LineError {
 }
 
 pub(crate) fn parse_history(line: &str) -> Result<History, LineError> {
-    let value: Value = serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
+    let value: Value = crate::exact_json::parse_json(line).map_err(|e| format!("not JSON: {e}"))?;
     let Value::Object(line) = value else { return Err("not a JSON object".to_string().into()) };
     check_version_and_fields(&line)?;
     let id = parse_id(&line)?.clone();

@@ -63,7 +63,8 @@ pub(super) fn parse_operation_line(
 }
 
 fn parse_json_object(text: &str) -> Option<Map<String, Value>> {
-    text.starts_with('{').then(|| serde_json::from_str(text).ok())?
+    text.starts_with('{')
+        .then(|| serde_json::from_value(judge::internal::parse_json(text).ok()?).ok())?
 }
 
 /// Distinguishes an operation, valid or not, from a structured log line.

@@ -13,7 +13,8 @@ const MAX_NESTING_DEPTH: usize = 64;
 
 /// Parses one JSON value.
 pub(crate) fn parse_json_value(text: &str) -> Result<Datum, String> {
-    let value = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+    let value =
+        crate::exact_json::parse_json(text).map_err(|error| format!("not JSON: {error}"))?;
     json_to_datum(&value, 0)
 }
 

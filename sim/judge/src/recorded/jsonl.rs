@@ -41,7 +41,7 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
         Ok(history) => return classify_history(text, history, options),
         Err(error) => error.describe(&Model::ALL.iter().map(|(name, _)| *name).collect::<Vec<_>>()),
     };
-    let Ok(Value::Object(line)) = serde_json::from_str(text) else { return Err(why) };
+    let Ok(Value::Object(line)) = crate::exact_json::parse_json(text) else { return Err(why) };
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
     let is_range_or_delete = |op: &Value| op["f"] == "range" || op["f"] == "delete";
     let model = match named.map(|(_, model)| *model) {
@@ -85,7 +85,7 @@ fn classify_history(text: &str, history: History, options: &Options) -> Result<L
     if has_success && options.consistency != Some(Consistency::StaleReads) {
         return Ok(Line::History(history));
     }
-    let line: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let line: Value = crate::exact_json::parse_json(text).map_err(|error| error.to_string())?;
     let named = Model::ALL.iter().find(|(word, _)| line["model"] == *word);
     let model = named.map_or(Model::Register, |(_, model)| *model);
     if !has_success {
