@@ -36,6 +36,11 @@ struct ConsumerGroupMembers {
     hosts_active_since_heal: BTreeSet<usize>,
     /// Whether the group has been stable at some point since the heal.
     has_settled: bool,
+    /// The members that have processed records since the heal.
+    hosts_consuming: BTreeSet<usize>,
+    /// Whether the group has had no reason to contact its coordinator since the heal, and all owners
+    /// have been consuming. A member may commit less often than the clients run after the heal.
+    is_undisturbed: Option<bool>,
 }
 
 impl ConsumerGroupMembers {
@@ -50,6 +55,21 @@ impl ConsumerGroupMembers {
         !self.assignments.is_empty()
             && self.rebalance_blocker(&|_| String::new()).is_none()
             && owners.all(|(host, _)| self.hosts_active_since_heal.contains(host))
+    }
+
+    fn on_consumed(&mut self, host: usize) {
+        self.hosts_consuming.insert(host);
+        let mut owners =
+            self.assignments.iter().filter(|(_, it)| it.as_ref().is_none_or(|it| !it.1.is_empty()));
+        if owners.all(|(host, _)| self.hosts_consuming.contains(host))
+            && self.rebalance_blocker(&|_| String::new()).is_none()
+        {
+            self.is_undisturbed.get_or_insert(true);
+        }
+    }
+
+    fn is_stable(&self) -> bool {
+        self.has_settled || self.is_undisturbed == Some(true)
     }
 
     /// Returns the reason why the rebalance is incomplete, if it is.
@@ -92,6 +112,19 @@ impl GroupSettles {
             members.hosts_active_since_heal.insert(host);
             members.has_settled |= self.is_healed && members.is_settled();
         }
+        match event {
+            _ if !self.is_healed => {}
+            GroupEvent::Consumed { group, .. } => {
+                self.groups.get_mut(group).into_iter().for_each(|it| it.on_consumed(host));
+            }
+            GroupEvent::Joins { group } | GroupEvent::CommitRefused { group, .. } => {
+                self.groups
+                    .get_mut(group)
+                    .into_iter()
+                    .for_each(|it| it.is_undisturbed = Some(false));
+            }
+            _ => {}
+        }
         let (group, assignment) = match event {
             GroupEvent::Joins { group } => (group, Some(None)),
             GroupEvent::Assigned { group, generation, places, .. } => {
@@ -125,7 +158,7 @@ impl GroupSettles {
         let describe_unstable = |(group, members): (&Arc<str>, &ConsumerGroupMembers)| {
             let why =
                 members.rebalance_blocker(host_name).unwrap_or_else(|| "it has no members".into());
-            (!members.has_settled).then(|| format!("group {group} did not stabilise: {why}"))
+            (!members.is_stable()).then(|| format!("group {group} did not stabilise: {why}"))
         };
         match self.groups.iter().find_map(describe_unstable).filter(|_| self.saw_event_after_heal) {
             Some(text) => LivenessStatus::Awaits(text),
@@ -136,7 +169,7 @@ impl GroupSettles {
 
 impl Check for GroupSettles {
     hears!(KernelEvent, GroupEvent);
-    compares!(|check| check.groups.values().filter(|group| group.has_settled).count() as u64);
+    compares!(|check| check.groups.values().filter(|group| group.is_stable()).count() as u64);
     violation_code!("unsettled");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
@@ -152,7 +185,7 @@ impl Check for GroupSettles {
     }
 
     fn awaited_hosts(&self, _: &CheckView<'_>) -> Vec<usize> {
-        let unsettled = self.groups.values().find(|members| !members.has_settled);
+        let unsettled = self.groups.values().find(|members| !members.is_stable());
         let assignments = unsettled.into_iter().flat_map(|members| &members.assignments);
         assignments.filter(|(_, assignment)| assignment.is_none()).map(|(host, _)| *host).collect()
     }
