@@ -159,6 +159,7 @@ pub(crate) fn replay_saved_plans_with(
 ) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
     let files = saved_plan_files(session, scenario);
+    warn_of_plans_under_other_names(session, scenario_name, scenario);
     let load = |file: &PathBuf| session.load_anchored_plan(&root.join(file), scenario);
     let plans: Vec<_> = files.iter().map(load).collect();
     let unanchored = plans.iter().flatten().filter(|it| it.anchors.is_none());
@@ -192,6 +193,35 @@ pub(crate) fn replay_saved_plans_with(
         }
     }
     Ok(replayed)
+}
+
+/// Points out the plans that a renamed scenario has left behind. It recognises them by their hash.
+fn warn_of_plans_under_other_names(session: &Session, scenario_name: &str, scenario: &Scenario) {
+    let entries = fs::read_dir(session.project_root().join(SAVED_PLANS_DIR));
+    let files: BTreeSet<_> = entries.into_iter().flatten().flatten().map(|it| it.path()).collect();
+    let old_name = |file: &Path| {
+        let doc = TomlDoc::parse("", &text::read_text_file(file).ok()?, "").ok()?;
+        let mut reader = SettingsReader::new(&doc);
+        let name = reader.read_scalar("plan", "scenario").filter(|it| *it != scenario.name)?;
+        let sibling = Path::new(scenario_name).with_file_name(format!("{name}.toml"));
+        if sibling.exists() || session.load_scenario(&name, &[]).is_ok() {
+            return None;
+        }
+        let sets = reader.read_list("expect", "sets");
+        let sets: Vec<_> = sets.iter().filter_map(|set| split_setting(set)).collect();
+        let current = RunProvenance::current(&*session.load_scenario(scenario_name, &sets).ok()?);
+        (reader.read_scalar("envelope", "scenario")? == current.scenario).then_some(name)
+    };
+    for file in &files {
+        if let Some(name) = old_name(file) {
+            session.emit_diagnostic(&format!(
+                "warning: {} is not replayed, because it was saved when this scenario was called `{name}`; \
+                 change that to `{}` in its name and in `plan.scenario`\n",
+                file.display(),
+                scenario.name
+            ));
+        }
+    }
 }
 
 /// The files of a scenario's plans, relative to the project.

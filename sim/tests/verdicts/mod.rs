@@ -8,6 +8,7 @@ mod histories;
 mod incidents;
 mod own_node;
 mod recovery;
+mod renamed;
 mod replicas;
 mod stored_runs;
 mod vacuity;
