@@ -106,6 +106,8 @@ fn errors_hit_every_kind_of_sync_and_an_equal_store_repairs_one() {
         "syncfs EIO",
         "directory EIO",
         "msync EIO",
+        "after eviction: 0",
+        "beyond the old end: 0",
         "after write-back EIO",
         "retried ok",
         "on the device: 0 0 1",

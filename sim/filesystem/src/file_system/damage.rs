@@ -93,16 +93,37 @@ impl FileSystem {
             damage.unwritten.extend(failed.iter());
             return failed;
         }
-        damage.replaced.extend(failed.iter());
-        for range in failed.iter() {
-            let old = self.durable_extents(*inode, range.clone());
-            self.cached.modify(*inode, |file| {
+        self.revert(*inode, &failed);
+        failed
+    }
+
+    /// Drops the clean pages within `range` from the cache. That shows only where a sync has failed.
+    pub fn evict(&mut self, inode: InodeNumber, range: Range<u64>) {
+        let Some((damage, persistence)) =
+            self.damage.get_mut(&inode).zip(self.persistence.as_ref())
+        else {
+            return;
+        };
+        let pages = range.start.next_multiple_of(PAGE_BYTES)..range.end / PAGE_BYTES * PAGE_BYTES;
+        let mut lost: RangeSet =
+            damage.unwritten.within(pages.start..pages.end.max(pages.start)).collect();
+        let dirty = persistence.dirty_ranges(inode);
+        dirty.iter().for_each(|range| lost.remove(round_out(&range, PAGE_BYTES)));
+        lost.iter().for_each(|range| damage.unwritten.remove(range));
+        self.revert(inode, &lost);
+    }
+
+    /// Gives the cache what the device has in `ranges`.
+    fn revert(&mut self, inode: InodeNumber, ranges: &RangeSet) {
+        self.damage.entry(inode).or_default().replaced.extend(ranges.iter());
+        for range in ranges.iter() {
+            let old = self.durable_extents(inode, range.clone());
+            self.cached.modify(inode, |file| {
                 file.contents_mut()
                     .into_iter()
                     .for_each(|it| it.replace(range.clone(), old.clone()));
             });
         }
-        failed
     }
 
     /// Records an error that every open description of the file reports once, and `syncfs` too.

@@ -173,6 +173,12 @@ impl Socket {
             .collect();
         let attempt = || {
             let receiver = receiver.upgrade().ok_or(Errno::ECONNREFUSED)?;
+            let is_connected = receiver.peer.borrow().is_some();
+            if is_connected
+                && !std::ptr::eq(receiver.datagrams.unix_peer.borrow().as_ptr(), &**self)
+            {
+                return Err(Errno::EPERM);
+            }
             if receiver.datagrams.read_shut_down.get() {
                 return Err(Errno::EPIPE);
             }

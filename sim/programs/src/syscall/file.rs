@@ -140,11 +140,17 @@ pub fn sync_file_range(
     }
 }
 
-/// The advice has no effect.
-pub fn fadvise64(ctx: &Context, fd: Fd, _offset: i64, len: i64, advice: i32) -> SysResult {
-    match ctx.file(fd)?.kind {
+/// Only `POSIX_FADV_DONTNEED` has an effect, on the pages that a failed fsync has not written.
+pub fn fadvise64(ctx: &Context, fd: Fd, offset: i64, len: i64, advice: i32) -> SysResult {
+    match &ctx.file(fd)?.kind {
         FileKind::Pipe(_) | FileKind::Output(_) => Err(Errno::ESPIPE),
         _ if len < 0 || !(0..=libc::POSIX_FADV_NOREUSE).contains(&advice) => Err(Errno::EINVAL),
+        FileKind::Regular(file) if advice == libc::POSIX_FADV_DONTNEED && offset >= 0 => {
+            let end = if len == 0 { i64::MAX } else { offset.saturating_add(len) };
+            file.node().mount.files().evict(file.node().number, offset as u64..end as u64);
+            ctx.machine.vfs.mappings.on_sync(file.node());
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

@@ -162,6 +162,16 @@ static void sync_errors(void) {
     printf("directory %s\n", result(fsync(directory)));
     store(map);
     printf("msync %s\n", result(msync(map, PAGE, MS_SYNC)));
+    char byte;
+    fd = open("evicted", O_RDWR | O_CREAT, 0600);
+    write(fd, "\1", 1);
+    fsync(fd);
+    posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    printf("after eviction: %d\n", pread(fd, &byte, 1, 0) == 1 && byte);
+    char *tail = mmap(NULL, PAGE, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    tail[100] = 1;
+    ftruncate(fd, PAGE);
+    printf("beyond the old end: %d\n", tail[100]);
     fd = creat("background", 0600);
     write(fd, "\1", 1);
     close(fd);

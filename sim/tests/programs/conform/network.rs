@@ -88,6 +88,11 @@ fn exercise_unix_datagrams() {
     );
     print_result("send to a missing path", two.send_to(b"letter", "none"));
     print_result("send without a destination", two.send(b"letter"));
+    let three = UnixDatagram::bind("three").unwrap();
+    three.connect("one").unwrap();
+    print_result("send to a socket that is connected to another", two.send_to(b"letter", "three"));
+    print_result("send to it as its peer", one.send_to(b"letter", "three"));
+    std::fs::remove_file("three").unwrap();
     drop(one);
     print_result("send to the path of a closed socket", two.send_to(b"letter", "one"));
     print_result("unlink the datagram socket", std::fs::remove_file("one"));

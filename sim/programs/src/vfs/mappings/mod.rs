@@ -154,7 +154,13 @@ impl Mappings {
     pub fn on_resize(&self, node: &Node) {
         let Some(shadow) = self.shadow(node) else { return };
         self.layout_version.update(|version| version + 1);
-        let _ = shadow.memory.set_len(node.with(|inode| inode.size()));
+        let old_size = shadow.memory.metadata().map_or(0, |it| it.len());
+        let size = node.with(|inode| inode.size());
+        let _ = shadow.memory.set_len(size);
+        // Stores beyond the old end were never a part of the file.
+        if size > old_size {
+            shadow.punch_hole(old_size..size);
+        }
     }
 
     /// Shows in the mappings what a failed sync has reverted.
