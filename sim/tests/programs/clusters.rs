@@ -279,6 +279,18 @@ fn the_crash_of_a_worker_fails_if_asked() {
     }
 }
 
+#[test]
+fn a_panic_that_the_server_survives_is_pointed_out() {
+    let body = r#"cluster.hosts = 1
+        cluster.program = ['sh', '-c', "echo \"thread 'flush' panicked at a.rs:1:1:\"; exec sleep 99"]"#;
+    assert_output(
+        &write_cluster("cluster_panic", body),
+        "run s.toml",
+        0,
+        &["kept running after this"],
+    );
+}
+
 /// n1 leads from 1.5 s after its first start. n2 campaigns at 3 s and leads from 3.5 s.
 const ELECTION: &str = r#"
     [cluster]

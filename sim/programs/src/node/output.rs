@@ -36,6 +36,7 @@ pub struct OutputWatcher {
     is_in_trailer: bool,
     /// When the runtime of Go or Rust last reported a panic.
     panic_at: Option<Mono>,
+    has_seen_rust_panic: bool,
 }
 
 impl OutputWatcher {
@@ -56,6 +57,7 @@ impl OutputWatcher {
             fatal_line_at: None,
             is_in_trailer: false,
             panic_at: None,
+            has_seen_rust_panic: false,
         }
     }
 
@@ -71,6 +73,9 @@ impl OutputWatcher {
         if reports_panic(line) {
             self.panic_at = Some(self.host.now());
         }
+        if is_rust_panic(line) && !std::mem::replace(&mut self.has_seen_rust_panic, true) {
+            self.warn_if_survived(line);
+        }
         if let Some(event) = self.role_event(line) {
             self.is_leader = matches!(event, RoleEvent::Leader { .. });
             self.host.emit(event);
@@ -78,6 +83,16 @@ impl OutputWatcher {
         if self.ready_pattern.take_if(|pattern| pattern.matches(line)).is_some() {
             self.host.emit(ReadinessEvent::Ready);
         }
+    }
+
+    /// The panic of a background thread does not end the process. The task ends with the boot.
+    fn warn_if_survived(&self, line: &str) {
+        let host = self.host.clone();
+        let text = format!("the server kept running after this: {line:.QUOTED_CHARS_MAX$}");
+        self.host.thread("main").spawn("panic watch", async move {
+            host.clock().sleep(CRASH_TO_EXIT_MAX).await;
+            host.note(host::NoteKind::Crash, &text);
+        });
     }
 
     fn remember(&mut self, line: &str) {
