@@ -3,7 +3,7 @@
 //!
 //! Each query counts as an effect. Built-in nodes make none.
 
-use host::internal::services::DnsFault;
+use host::internal::addresses::DnsFault;
 use seed::fault::{Fault, FaultControl};
 use seed::internal::{Facility, FaultProperties};
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use host::internal::services::DnsFault;
+use host::internal::addresses::DnsFault;
 use host::unit::show_duration;
 use seed::fault::{Fault, FaultControl};
 use seed::internal::{Facility, FaultProperties};

@@ -1,7 +1,7 @@
 //! A rolling restart, re-creation or upgrade, as a deployment tool performs it. Each selected host in
 //! turn is stopped gracefully, started again, and awaited until it is ready, or a job until it has
 //! completed. The fault ends by itself after the last host, or at the first that does not come back
-//! within `within`. Each host that is started counts as an effect.
+//! within `within`. It skips `fault_free` hosts. Each host that is started counts as an effect.
 //!
 //! Give it `extends_load` and a generous `lasts`, so that the clients run throughout.
 //!
@@ -105,6 +105,8 @@ impl Fault for RolloutParams {
         let enter = |stage| Progress { stage, poll_count: 0, ..progress };
         let poll = Progress { poll_count: progress.poll_count + 1, ..progress };
         let (delay_ns, next) = match progress.stage {
+            // A mock would lose its memory.
+            Stage::Stop if control.is_fault_free(host) => (1, enter(Stage::AwaitReady)),
             Stage::Stop => {
                 control.rouse_clients();
                 control.stop(host);
@@ -139,11 +141,10 @@ impl Fault for RolloutParams {
 
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         hosts.iter().for_each(|host| control.boot(*host));
-        let is_left = |host: &usize| !control.deployment(*host).is_upgraded;
+        let is_left =
+            |host: &usize| !control.deployment(*host).is_upgraded && !control.is_fault_free(*host);
         if self.change == Change::Upgrade && hosts.iter().any(is_left) {
-            control.note_unchecked(
-                "the upgrade of some hosts: the rollout ended before it reached them",
-            );
+            control.leave_untested("the upgrade ended before it had reached all hosts");
         }
         control.emit_fault_ended("rollout", &hosts[..1]);
     }

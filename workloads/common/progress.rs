@@ -1,6 +1,6 @@
 //! Tracks whether any client of a workload succeeded, for `WorkloadRun::untested`. A workload
-//! without a success has tested nothing. This is not reported if faults had an effect in the run,
-//! because they occasionally starve a single workload of a swarm. `min_acks` catches a run in which
+//! without a success has tested nothing. If faults had an effect, it is reported only if a run without
+//! them confirms it, because they occasionally starve a single workload of a swarm. `min_acks` catches a run in which
 //! they starve all workloads.
 
 use std::sync::OnceLock;
@@ -30,8 +30,11 @@ impl AnySuccessTracker {
 
     /// Whether nothing succeeded although no fault had an effect.
     pub(crate) fn is_stuck_without_faults(&self) -> bool {
-        let starved = self.run_inspector.get().is_some_and(|probe| probe.faults_had_effect());
-        !self.any_succeeded.load(Ordering::Relaxed) && !starved
+        if self.any_succeeded.load(Ordering::Relaxed) {
+            return false;
+        }
+        let starved = self.run_inspector.get().filter(|probe| probe.faults_had_effect());
+        starved.inspect(|probe| probe.report_starved_workload()).is_none()
     }
 
     /// If no workload writes to `topic`, returns a message that names the topics with producers.

@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::scalar::boolean;
 
 /// The address of `docker0`. Nothing has it in a simulation.
-const HOST_GATEWAY: &str = "172.17.0.1";
+pub(crate) const HOST_GATEWAY: &str = "172.17.0.1";
 
 pub(crate) fn tcp_ports(service: &Node, diagnostics: &mut Diagnostics) -> Result<Vec<u16>> {
     let mut ports = IndexSet::new();

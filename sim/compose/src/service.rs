@@ -27,6 +27,10 @@ pub(crate) fn convert(
         diagnostics.error(node.error("has neither `image` nor `build`; add one"));
     }
     let healthcheck = diagnostics.recover(node.field("healthcheck", lifecycle::healthcheck));
+    let extra_hosts = diagnostics.recover(network::extra_hosts(node));
+    if extra_hosts.iter().any(|(_, address)| address == network::HOST_GATEWAY) {
+        diagnostics.not_modelled("extra_hosts.host-gateway");
+    }
     let health_timing = diagnostics.recover(node.field("healthcheck", lifecycle::health_timing));
     let tcp_ports = network::tcp_ports(node, diagnostics);
     Service {
@@ -43,7 +47,7 @@ pub(crate) fn convert(
         working_dir: string(node, "working_dir", diagnostics),
         hostname: string(node, "hostname", diagnostics),
         container_name: string(node, "container_name", diagnostics),
-        extra_hosts: diagnostics.recover(network::extra_hosts(node)),
+        extra_hosts,
         shm_bytes: diagnostics.recover(node.field("shm_size", size_bytes)).filter(|it| *it > 0),
         restart: diagnostics.recover(lifecycle::restart(node)),
         health_timing: health_timing.unwrap_or_default(),

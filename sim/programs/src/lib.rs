@@ -106,7 +106,7 @@ pub use syscall::table::markdown as syscall_table;
 #[doc(hidden)]
 pub mod internal {
     pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
-    pub use images::{Image, ImageConfig};
+    pub use images::{Image, ImageConfig, NodeKind};
 
     pub use crate::controller::Controller;
     pub use crate::files_read::{FileAccess, file_accesses_after};

@@ -26,7 +26,9 @@ use crate::files::{check_writable, relative_to_cwd, write_atomically};
 use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
-use application_faults::{application_faults, at_own_services, name_faults, upgrade};
+use application_faults::{
+    application_faults, at_own_services, name_faults, upgrade, upgrade_faults,
+};
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
 use paths::ProjectPaths;
@@ -342,8 +344,13 @@ impl StormConfig {
         }
         // Mixed versions must last for an election and some requests.
         let pause = (4 * failover).max(Duration::from_secs(1));
-        scenario =
-            scenario.append("fault", self.upgraded_hosts().map(|it| upgrade(&it, load_end, pause)));
+        if let Some(hosts) = self.upgraded_hosts() {
+            let restart =
+                self.application.as_ref().map_or(pace.settle(), Application::restart_time_max);
+            scenario = scenario.append("fault", [upgrade(&hosts, load_end, pause, restart)]);
+            let faults = upgrade_faults(self.host_count, pause).into_iter().map(aim);
+            scenario = scenario.append("fault", faults.filter(|_| !self.final_fault_only));
+        }
         // The setup follows the clients' workload, which keeps its position and its host names.
         let setup =
             self.setup_command.iter().map(|line| self.command_workload("setup", line, paths));

@@ -21,6 +21,7 @@ mod service;
 mod stall;
 mod supervision;
 mod timing_probe;
+mod upgrade;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -131,6 +132,8 @@ pub(crate) struct EngineConfig {
     pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
     /// One for each entry of `fault_plan`.
     pub fault_scopes: Vec<FaultScope>,
+    /// The indices of the scenario's entries whose `on` has alternatives.
+    pub entries_with_alternatives: Vec<u64>,
     /// Empty, or one for each entry of `fault_plan`, whose own times then do not count.
     pub placements: Vec<Placement>,
     pub boot_phase_ns: Time,
@@ -385,6 +388,7 @@ impl Engine {
                 self.run_fault_follow_up(at, plan_entry, action_number)
             }
             EngineEvent::FaultEnd { plan_entry } => self.end_fault(plan_entry),
+            EngineEvent::UnhealthyUpgrade { host } => self.report_unhealthy_upgrade(host),
             EngineEvent::PauseFaults { host, until } => self.pause_faults(host, until),
             EngineEvent::LeaderGuessed { host } => {
                 self.note_new_guess(at);

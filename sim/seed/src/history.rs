@@ -371,6 +371,11 @@ impl History {
                 world.supervisor.on_ready(host, now);
                 world.env.series.on_start_step(now);
             }
+            if matches!(event, ReadinessEvent::Unhealthy { .. })
+                && world.supervisor.blocks_upgrade(&world.env, host)
+            {
+                world.env.scheduler.schedule_in(0, EngineEvent::UnhealthyUpgrade { host });
+            }
             if self.readiness.has_failed {
                 world.env.termination.request_stop();
             }

@@ -231,6 +231,10 @@ pub struct OutcomeWithEvidence {
     pub first_fault_at: Option<Time>,
     /// Whether a setup step or a client gave up, whatever the other clients did.
     pub(crate) has_failed_setup: bool,
+    /// Whether a workload has had no success, which the faults may explain.
+    pub(crate) has_starved_workload: bool,
+    /// Why workloads have tested nothing, where no fault explains that.
+    pub(crate) untested_workloads: Vec<String>,
     /// How often a new client was served.
     pub(crate) served_count: u64,
     /// The result of a timing probe.

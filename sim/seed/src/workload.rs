@@ -206,6 +206,13 @@ impl RunInspector {
     pub fn faults_had_effect(self) -> bool {
         self.0.try_world().is_some_and(|world| world.env.faults.any_effect())
     }
+
+    /// Records that a workload has had no success under the faults. A run without them then decides
+    /// whether they are the reason.
+    #[doc(hidden)]
+    pub fn report_starved_workload(self) {
+        self.0.try_world().into_iter().for_each(|mut it| it.run_status.has_starved_workload = true);
+    }
 }
 
 impl Client {

@@ -209,3 +209,43 @@ fn an_application_is_upgraded_from_its_previous_image() {
     assert_eq!(times_of(&trace, "migrates").len(), 2, "{trace}");
     assert_storm(&directory, &format!("{storm} web=images/test.tar"), 64, &["no service `web`"]);
 }
+
+#[test]
+fn an_upgrade_that_compose_would_give_up_on_fails() {
+    let completed = ("service_completed_successfully", "");
+    let healthy = ("service_healthy", "healthcheck: {test: test -e /app/up, interval: 1s}");
+    for ((condition, keys), on_old_data, code, text) in [
+        (completed, "sleep 20", 0, "PASS"),
+        (completed, "sleep 9999", 2, "did not complete"),
+        (completed, "mkdir /v/tried && exit 1", 3, "exited with 1"),
+        (healthy, "sleep 1", 0, "PASS"),
+        (healthy, "sleep 20", 2, "became unhealthy"),
+    ] {
+        let end = if keys.is_empty() { "exit" } else { "" };
+        let script =
+            format!("if test -e /v/old; then {on_old_data}; fi; touch /v/old /app/up; {end}");
+        let services = [
+            ("first", &*format!("volumes: ['v:/v'], {keys}"), &*script),
+            (
+                "api",
+                &*format!("restart: always, depends_on: {{first: {{condition: {condition}}}}}"),
+                "",
+            ),
+        ];
+        let directory = write_services("deploy_stuck_upgrade", "volumes: {v: {}}", &services);
+        let storm =
+            format!("{STORM} --calm --final-fault none --seed 0 --previous images/test.tar");
+        assert_storm(&directory, &storm, code, &[text]);
+    }
+}
+
+#[test]
+fn a_fault_that_would_keep_its_phase_from_ending_is_refused() {
+    let directory = write_services("deploy_endless", "", &[("a", "", "")]);
+    for key in ["during = 'boot'", "extends_load = true"] {
+        let fault = format!(
+            "kind = 'crash'; when.event = 'booted'; when.nth = 'each'; lasts = '1s'; {key}"
+        );
+        assert_under(&directory, &fault, 65, &["needs a limit"]);
+    }
+}

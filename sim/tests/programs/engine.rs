@@ -96,6 +96,40 @@ fn containers_that_share_a_volume_lose_power_together() {
 }
 
 #[test]
+fn the_first_container_to_start_finds_the_files_of_a_later_one() {
+    let job = "grep original /mnt/file; echo reached the end; exit";
+    let waits = "depends_on: {a: {condition: service_completed_successfully}}";
+    let later = format!("volumes: ['v:/app/cache'], {waits}");
+    assert_all_succeed(
+        "engine_populate",
+        "volumes: {v: {}}",
+        &[("a", "volumes: ['v:/mnt']", job), ("b", &later, "")],
+    );
+}
+
+#[test]
+fn a_spared_container_does_not_spare_those_on_its_disk() {
+    let store = "if test -e /app/marker; then grep data /app/unsynced; grep data /v/shared; fi
+        touch /app/marker; sleep 6; echo data > /app/unsynced; echo data > /v/shared";
+    let mock =
+        "echo mock starts; exec 3> /v/log; while sleep 0.1; do echo line >&3; sync /v/log; done";
+    let services = [("store", "volumes: ['v:/v']", store), ("mock", "volumes: ['v:/v']", mock)];
+    let directory = write_services("engine_spared", "volumes: {v: {}}", &services);
+    let storm =
+        "storm --compose . --client true --calm --seeds 0..4 --duration 2s --save s.toml --set";
+    for key in ["fault_free", "battery_backed"] {
+        let spare_mock = format!("{storm} cluster.group.mock.{key}=true");
+        assert_storm(&directory, &spare_mock, 3, &["n1/store"]);
+        assert_storm(
+            &directory,
+            &format!("{spare_mock} cluster.group.store.battery_backed=true"),
+            0,
+            &[],
+        );
+    }
+}
+
+#[test]
 fn networks_separate_services_and_have_names_of_their_own() {
     let networks = "networks: {front: {}, back: {ipam: {config: [{subnet: 192.0.2.0/24}]}}}";
     let api = "sleep 1; peer dial store:80; peer dial 192.0.2.7:80; peer dial db.p_back:80
@@ -148,6 +182,11 @@ fn a_health_check_has_its_own_timing_in_each_start() {
     assert_storm(&directory, &CALM.replace("--final-fault none", ""), 0, &[]);
     let trace = assert_output(&directory, "run s.toml --trace full", 0, &[]);
     assert!((60.0..61.0).contains(&times_of(&trace, "api starts")[0]), "{trace}");
+}
+
+#[test]
+fn a_rare_health_check_does_not_keep_the_run_waiting() {
+    assert_storm(&write_slow_database("engine_rare_check", "interval: 2h"), CALM, 0, &[]);
 }
 
 #[test]

@@ -51,11 +51,14 @@ fn consumers_that_read_nothing_are_vacuous() {
         assert_overrides_make_vacuous(&path, &["workload.1.topic=ordres"]);
         let output = run_wavetank(&["run", &path, "--set", "workload.1.topic=ordres"]);
         assert_eq!(output.status.code(), Some(6));
-        // Consumers that are starved by faults do not make the run vacuous, but a topic that no
-        // workload writes to does.
-        let starved =
-            write_scenario(kind, &[BROKER_TOML, &readers, "stagger = '1h'\n", CRASH_FAULT_TOML]);
-        assert_overrides_make_vacuous(&starved, &["workload.1.topic=ordres", "fault.0.chance=0%"]);
+        // Consumers that are starved by faults do not make the run vacuous, unless they would read
+        // nothing without the faults either.
+        let crash = "[[fault]]\nkind = 'crash'\non = 'n1'\nwhen = '1s'\nlasts = '1h'\n";
+        let starved = write_scenario(kind, &[BROKER_TOML, &readers, crash]);
+        assert_overrides_make_vacuous(
+            &starved,
+            &["workload.1.topic=ordres", "workload.1.stagger=1h"],
+        );
     }
 }
 
@@ -99,6 +102,14 @@ fn operation_starved_by_faults_is_not_vacuous() {
         &[STORE_TOML, remove, &CRASH_FAULT_TOML.replace("n1", "each")],
     ));
     assert_eq!((&starved["verdict"], metric(&starved, "failures")), (&"pass".into(), 1.0));
+}
+
+#[test]
+fn a_group_is_stable_before_its_next_commit() {
+    let group = "[[workload]]\nkind = 'kafka_group'\ntopic = 'orders'\ncommit_every = '1min'\n";
+    let check = "[check]\neventually = ['group_settles']\n";
+    let path = write_scenario("rare_commits", &["recovery = '3s'\n", BROKER_TOML, group, check]);
+    assert_eq!(run_scenario(&path)["verdict"], "pass");
 }
 
 #[test]

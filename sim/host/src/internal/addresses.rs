@@ -4,8 +4,8 @@
 //! of a host's address adds 2 to the second number.
 
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
-use super::services::DnsFault;
 use crate::settings::Setting;
 
 /// After this many changes, a host has its first address again.
@@ -86,6 +86,19 @@ impl Setting for Networks {
         };
         self.0.iter().map(show).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// What a fault does to a DNS query, in ascending order of severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DnsFault {
+    /// The response comes after this time.
+    Delay(Duration),
+    /// The response is `SERVFAIL`.
+    ServerFailure,
+    /// The response is `NXDOMAIN`.
+    NoSuchName,
+    /// There is no response.
+    Timeout,
 }
 
 /// The names and addresses of a run, as one host sees them.

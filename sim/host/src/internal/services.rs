@@ -39,6 +39,10 @@ pub struct ServiceSpec {
     pub probe_delay_max: Duration,
 }
 
+/// The directory of a shared disk that has the shared volumes. The root of each container is beside it,
+/// under the name of its host.
+pub const SHARED_VOLUMES_DIRECTORY: &str = "volumes";
+
 /// What rollouts have done to a host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Deployment {
@@ -146,17 +150,4 @@ impl Setting for Dependencies {
         let words = self.0.iter().map(|(group, it)| format!("{group}:{}", it.word()));
         words.collect::<Vec<_>>().join(" ")
     }
-}
-
-/// What a fault does to a DNS query, in ascending order of severity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DnsFault {
-    /// The response comes after this time.
-    Delay(Duration),
-    /// The response is `SERVFAIL`.
-    ServerFailure,
-    /// The response is `NXDOMAIN`.
-    NoSuchName,
-    /// There is no response.
-    Timeout,
 }

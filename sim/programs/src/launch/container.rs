@@ -33,7 +33,8 @@ host::settings! {
         /// Mounts in the image, separated by spaces: `SOURCE:/TARGET` (a file or directory of yours,
         /// which is never changed), `/TARGET` (a volume) or `tmpfs:/TARGET`. Options follow a colon,
         /// separated by commas: `ro`, `noexec`, `nocopy`, `share=NAME` (the same files on every host
-        /// with that name), `subpath=PATH`, `size=SIZE`, `mode=OCTAL`, `uid=ID`, `gid=ID`, and
+        /// with that name), `subpath=PATH`, `from_image=IMAGE` and `from_path=PATH` (a shared
+        /// volume's first files), `size=SIZE`, `mode=OCTAL`, `uid=ID`, `gid=ID`, and
         /// `text=CONTENT` (a file). `/:ro` applies to the rest of the image.
         volumes: Text = "";
     }

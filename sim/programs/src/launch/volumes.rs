@@ -45,6 +45,9 @@ pub struct VolumeOptions {
     pub subpath: PathBuf,
     /// Whether a new volume lacks the image's files at the target.
     pub starts_empty: bool,
+    /// The image, and its directory, that fill a new shared volume, whichever host mounts it first.
+    pub origin_image: Option<String>,
+    pub origin_path: PathBuf,
     pub forbids_exec: bool,
     /// The capacity of a tmpfs.
     pub size_bytes: Option<u64>,
@@ -91,6 +94,8 @@ impl Volume {
                 options.subpath = value.into()
             }
             "subpath" => return Err(format!("`{option}` must be a relative path without `..`")),
+            "from_image" => options.origin_image = Some(value),
+            "from_path" => options.origin_path = value.into(),
             "size" => options.size_bytes = Some(Size::parse(&value, "")?.0),
             "mode" => options.mode = Some(number(8)? & 0o7777),
             "uid" => options.uid = Some(number(10)?),

@@ -6,6 +6,7 @@
 //! machine id or the boot id, or does anything else that is reported.
 
 use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,6 +29,8 @@ const ENTRIES_MAX: usize = 16;
 /// A server has finished its first start once other hosts can reach it, and it has been silent for this
 /// long. The temporary server that an entrypoint runs for its scripts listens only locally.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
+/// While one of these runs, an entrypoint may have more to do.
+const SCRIPT_PROGRAMS: [&str; 6] = ["ash", "bash", "busybox", "dash", "sh", "sleep"];
 /// One that takes longer is stopped, and its first start is not shared.
 const FIRST_START_MAX: Duration = Duration::from_secs(30);
 /// A first start that writes less is too cheap to be worth replacing with a second one.
@@ -200,7 +203,12 @@ fn stop_once_started_up(
     launch.stop_condition = Some(Arc::new(move |machine: &Machine| {
         let now = machine.host.now();
         let mut since = reachable_since.lock();
-        *since = machine.network.is_reachable().then(|| since.unwrap_or(now));
+        let is_scripted = machine.live_processes().iter().any(|process| {
+            SCRIPT_PROGRAMS
+                .iter()
+                .any(|name| Path::new(&process.image().executable).ends_with(name))
+        });
+        *since = (machine.network.is_reachable() && !is_scripted).then(|| since.unwrap_or(now));
         let last_sign =
             since.map(|since| lines.lock().last().map_or(since, |(at, ..)| since.max(*at)));
         *started_up_at.lock() = last_sign.filter(|at| now.since(*at) >= SILENCE_MIN);

@@ -9,7 +9,8 @@ host::settings! {
     pub struct VersionSettings {
         /// The `image` of the previous version, which the host runs until a `rollout` upgrades it.
         previous_image: Text = "";
-        /// The same for `run`. A single word replaces only the program, in all commands that run it.
+        /// The same for `run`. Its first word also replaces the program in the other commands that run
+        /// it, such as `others`. A single word keeps the arguments of `run`.
         previous_run: Text = "";
     }
 }
@@ -29,9 +30,9 @@ impl NodeSettings {
         match split_program(&previous_run.0) {
             ("", _) => {}
             (program, "") => previous.replace_program(program),
-            _ => {
+            (program, _) => {
+                previous.replace_program(program);
                 previous.config.run = previous_run.clone();
-                previous.config.others = Text::default();
             }
         }
         Some(previous)
@@ -77,5 +78,5 @@ fn one_word_replaces_only_the_program() {
     };
     assert_eq!(previous(""), None);
     assert_eq!(previous("./old").unwrap(), ["./old serve", "./old join", "mkdir d"]);
-    assert_eq!(previous("./old start").unwrap(), ["./old start", "", "mkdir d"]);
+    assert_eq!(previous("./old start").unwrap(), ["./old start", "./old join", "mkdir d"]);
 }

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use filesystem::{Dentry, FileSystem, Inode, InodeNumber, LowerDirectory, ROOT, Timestamp, Tree};
+use host::internal::services::SHARED_VOLUMES_DIRECTORY;
 use host::{Host, NoteKind};
 
 use super::image_root::{self, directory};
@@ -18,9 +19,8 @@ use super::mount::{Mount, Mounter};
 use super::overlay::{self, ANY_OWNER, LowerEntry};
 use super::path::Purpose;
 use super::{TMPFS_BYTES, in_memory};
-use crate::launch::{Container, Launch, Volume, VolumeSource};
+use crate::launch::{Container, Instance, Launch, Volume, VolumeSource};
 
-const VOLUMES_DIRECTORY: &str = "volumes";
 /// How many of the files that a re-creation has deleted are named.
 const NAMED_FILES_MAX: usize = 4;
 
@@ -136,7 +136,8 @@ impl ContainerStart<'_> {
         creation: Creation,
     ) -> io::Result<Rc<Mount>> {
         let mut files = self.kernel.disk.files.borrow();
-        let dentry = Dentry::new(files.ensure_directory(ROOT, VOLUMES_DIRECTORY.as_ref()), name);
+        let dentry =
+            Dentry::new(files.ensure_directory(ROOT, SHARED_VOLUMES_DIRECTORY.as_ref()), name);
         let existing = files.tree().lookup(&dentry);
         let top = match existing {
             Some(top) => top,
@@ -155,9 +156,18 @@ impl ContainerStart<'_> {
             VolumeSource::Bind(source) => LowerEntry::of_real(self.container, source.clone()),
             _ => None,
         };
-        let mut inode = match bound {
-            Some(entry) => entry.with_owner(ANY_OWNER).load(true)?,
-            None => directory(0o755),
+        let mut inode = match (bound, &volume.options.origin_image) {
+            (Some(entry), _) => entry.with_owner(ANY_OWNER).load(true)?,
+            (None, Some(reference)) => {
+                let image = images::open(reference, &self.launch.project.directory);
+                let image = image.map_err(|error| io::Error::other(error.to_string()))?;
+                let id = image.resolve(&volume.options.origin_path);
+                let instance =
+                    Instance { image, recreation_count: 0, lasting_targets: Vec::new() }.into();
+                let inode = id.map(|id| LowerEntry::of_image(&instance, id).inode);
+                inode.filter(Inode::is_directory).unwrap_or_else(|| directory(0o755))
+            }
+            (None, None) => directory(0o755),
         };
         volume.set_ownership(&mut inode.attributes);
         Ok(inode)

@@ -43,6 +43,7 @@ pub(super) struct Application {
     third_party_services: Vec<String>,
     /// The setting `volumes`, by service.
     volumes: BTreeMap<String, String>,
+    images: Images,
     /// By service.
     previous_images: BTreeMap<String, String>,
 }
@@ -74,6 +75,7 @@ impl Application {
             test_services: Vec::new(),
             third_party_services: Vec::new(),
             volumes: BTreeMap::new(),
+            images: Images::new(),
             previous_images: BTreeMap::new(),
         };
         let host_count = application.host_count();
@@ -143,7 +145,8 @@ impl Application {
             health::merge_with_image(service, config);
             service.tcp_ports.extend(&config.exposed_tcp_ports);
         }
-        self.volumes = mounts::settings(&self.project, images);
+        self.volumes = mounts::settings(&self.project, images, &self.previous_images);
+        self.images = images.clone();
         let has_commands = self.for_each_service(|application, service| {
             application.image_settings(service).has_test_commands(&application.project.directory)
         })?;
@@ -183,12 +186,19 @@ impl Application {
             }
             let settings =
                 ImageSettings { image: Text(image.into()), ..self.image_settings(service) };
-            settings
+            let previous = settings
                 .open_image(&self.project.directory)
                 .map_err(|why| Error::invalid_data(format!("--previous: {why}")))?;
             session.emit_diagnostic(&format!("{}: upgraded from {image}\n", service.name));
+            if previous.id == self.images[&service.name].id {
+                session.emit_diagnostic(&format!(
+                    "warning: {image} is the image that {} has now\n",
+                    service.name
+                ));
+            }
             self.previous_images.insert(service.name.clone(), image.into());
         }
+        self.volumes = mounts::settings(&self.project, &self.images, &self.previous_images);
         Ok(())
     }
 
@@ -224,10 +234,33 @@ impl Application {
         groups
     }
 
+    /// The groups of the third-party services or, without any, of the servers that others wait for.
+    pub fn dependency_groups(&self) -> Vec<String> {
+        let is_dependency = |service: &&Service| {
+            let is_awaited = self.conditions_on(service).next().is_some() && !self.is_job(service);
+            self.third_party_services.contains(&service.name)
+                || is_awaited && !self.has_third_party()
+        };
+        self.project
+            .services
+            .iter()
+            .filter(is_dependency)
+            .map(|it| self.group_name(&it.name))
+            .collect()
+    }
+
     /// Whether any service keeps files outside its container. Otherwise the file is not meant to
     /// outlast a re-creation.
     pub fn has_lasting_files(&self) -> bool {
         self.project.services.iter().flat_map(|it| &it.mounts).any(mounts::is_meant_to_last)
+    }
+
+    /// The longest that the files allow a service for a stop and a start.
+    pub fn restart_time_max(&self) -> Duration {
+        let time = |it: &Service| {
+            health::time_to_verdict(it).saturating_add(it.stop_grace_period.unwrap_or_default())
+        };
+        self.project.services.iter().map(time).max().unwrap_or_default().min(SETTING_DURATION_MAX)
     }
 
     pub fn has_third_party(&self) -> bool {

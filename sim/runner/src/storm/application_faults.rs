@@ -12,6 +12,10 @@ const THIRD_PARTY_SHARE: &str = "20%";
 /// Longer than any rollout, which ends by itself.
 const ROLLOUT_MAX: &str = "1h";
 
+/// A rollout waits for each host for this long, and for what its stop and its health check may take.
+/// That outlasts any outage.
+const ROLLOUT_STEP_MIN: Duration = Duration::from_secs(120);
+
 /// Aims a fault mostly at the user's own services.
 pub(super) fn at_own_services(fault: Table, application: &Application) -> Table {
     fault.set_some("third_party", application.has_third_party().then_some(THIRD_PARTY_SHARE))
@@ -38,26 +42,38 @@ pub(super) fn application_faults(
     let long = |kind, chance| {
         fault_during_load(kind, load_end, "10s..60s", chance).set("extends_load", true)
     };
-    let rollout =
-        |change, chance| own(rollout(change, CLIENT_START_DELAY..load_end).set("chance", chance));
+    let rollout = |change, chance| {
+        own(rollout(change, CLIENT_START_DELAY..load_end, application.restart_time_max())
+            .set("chance", chance))
+    };
     let mut faults = vec![
-        long("crash", "20%").heading("Outages of any service, which outlast timeouts and retries."),
-        long("stop", "15%"),
-        long("pause", "10%"),
+        long("crash", "10%").heading("Outages of any service, which outlast timeouts and retries."),
+        long("stop", "10%"),
+        long("pause", "5%"),
         rollout("restart", "10%").set("on", "each").heading("Deployments."),
     ];
     faults.extend(
         application.has_lasting_files().then(|| rollout("recreate", "15%").set("on", "each")),
     );
     if application.host_count() > 1 {
+        let groups =
+            application.dependency_groups().into_iter().map(|group| format!("{{{group}}}|"));
+        let targets = groups.collect::<String>() + "one";
+        // A later restart of its callers would undo what the outage has done to them.
+        let late = (CLIENT_START_DELAY + load_end * 3) / 4..load_end;
+        let of_dependency =
+            |kind, chance| long(kind, chance).set("on", &*targets).set("when", late.clone());
         let in_call = |kind: &str, lasts: &str| {
             let fault =
                 Table::of_kind(kind).set("on", "there").set("lasts", lasts).set("chance", "25%");
             own(fault.set_all([("when.request", "."), ("when.nth", "1..80"), ("times", "1..2")]))
         };
         faults.extend([
-            long("network_partition", "10%").heading("A service that is unreachable, or slow."),
-            long("link_slow", "15%").set("adds", "100ms..500ms|500ms..5s"),
+            long("network_partition", "10%").heading("A service that is unreachable."),
+            of_dependency("crash", "25%").heading("A dependency that is down, stalled or slow."),
+            of_dependency("stop", "15%"),
+            of_dependency("pause", "25%"),
+            of_dependency("link_slow", "15%").set("adds", "100ms..500ms|500ms..5s"),
             in_call("crash", "20ms..500ms")
                 .heading("After a request has arrived, and before its reply."),
             in_call("connection_reset", "1ms..100ms"),
@@ -88,18 +104,42 @@ pub(super) fn application_faults(
     faults
 }
 
-fn rollout(change: &str, when: std::ops::Range<Duration>) -> Table {
+fn rollout(change: &str, when: std::ops::Range<Duration>, restart_time_max: Duration) -> Table {
     let fault = Table::of_kind("rollout").set("change", change).set("when", when);
-    fault.set("lasts", ROLLOUT_MAX).set("extends_load", true)
+    let within = (ROLLOUT_STEP_MIN + restart_time_max).min(Duration::from_secs(3600));
+    fault.set("within", within).set("lasts", ROLLOUT_MAX).set("extends_load", true)
 }
 
 /// The rolling upgrade of `hosts`, in every seed. It begins in the middle of the load, so that each
 /// version writes and reads.
-pub(super) fn upgrade(hosts: &str, load_end: Duration, pause: Duration) -> Table {
+pub(super) fn upgrade(
+    hosts: &str,
+    load_end: Duration,
+    pause: Duration,
+    restart_time_max: Duration,
+) -> Table {
     let load = load_end.saturating_sub(CLIENT_START_DELAY);
-    rollout("upgrade", CLIENT_START_DELAY + load / 4..CLIENT_START_DELAY + load / 2)
-        .set("on", hosts)
-        .set("pause", pause..2 * pause)
-        .set("within", "10min")
-        .heading("The hosts start with their previous version.")
+    rollout(
+        "upgrade",
+        CLIENT_START_DELAY + load / 4..CLIENT_START_DELAY + load / 2,
+        restart_time_max,
+    )
+    .set("on", hosts)
+    .set("pause", pause..2 * pause)
+    .heading("The hosts start with their previous version.")
+}
+
+/// Faults among mixed versions. Those with a time are over before a slow upgrade has got far, so these
+/// follow the restarts.
+pub(super) fn upgrade_faults(host_count: u64, pause: Duration) -> Vec<Table> {
+    let after_restart = |kind: &str| {
+        let fault = Table::of_kind(kind).set("on", "one").set("when.event", "booted");
+        let fault = fault.set("when.nth", format!("1..{}", host_count + 2));
+        fault
+            .set("when.after", Duration::ZERO..2 * pause)
+            .set("lasts", pause / 20..pause)
+            .set("chance", "35%")
+    };
+    let partition = (host_count > 1).then_some("network_partition");
+    ["crash", "power_loss", "pause"].into_iter().chain(partition).map(after_restart).collect()
 }

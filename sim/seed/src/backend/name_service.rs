@@ -2,8 +2,8 @@
 
 use std::net::Ipv4Addr;
 
+use host::internal::addresses::DnsFault;
 use host::internal::addresses::{NameService, Route, dynamic_address};
-use host::internal::services::DnsFault;
 
 use super::SimBackend;
 

@@ -16,6 +16,8 @@ use crate::plan::{DrawnFault, FiredFault, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, NodeSet, World};
 
+const ROLLOUT_KIND: &str = "rollout";
+
 impl Engine {
     /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is
     /// due at the same time.
@@ -40,8 +42,14 @@ impl Engine {
             self.arm_placed_fault(&mut world, plan_entry + 1, at);
         }
         let (plan, fault) = &self.config.fault_plan[plan_entry];
+        let is_rollout = plan.kind_and_params().0 == ROLLOUT_KIND;
+        let is_upgrade =
+            is_rollout && plan.kind_and_params().1.get("change").is_some_and(|it| it == "upgrade");
         let key = fault_stream_key(plan);
         let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_BEGIN);
+        if is_paused && is_upgrade {
+            control.leave_untested("the upgrade was due while a program had stopped the faults");
+        }
         let (mut hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {
                 control.replayed_power_losses = fired.recorded_survivors().cloned();
@@ -56,7 +64,10 @@ impl Engine {
                 (hosts, fired)
             }
             FaultPlanEntry::Sampled(sampled) => {
-                let hosts = select_hosts(&mut control, &history, sampled, event_host, spared);
+                let mut hosts = select_hosts(&mut control, &history, sampled, event_host, spared);
+                // A random choice among names is no wish to hit an exempt host.
+                let is_random = self.config.entries_with_alternatives.contains(&sampled.origin.0);
+                hosts.retain(|host| !is_random || !control.world.supervisor.is_fault_free(*host));
                 let trigger = match (&sampled.timing, event_host) {
                     (
                         Timing::Triggered {
@@ -125,6 +136,9 @@ impl Engine {
         self.report.fired_faults.push((plan_entry, fired));
         let now = world.now();
         world.env.faults.periods.on_begin(now);
+        if !is_rollout {
+            world.env.faults.disturbances.on_begin(now);
+        }
         self.active_faults.push((plan_entry, hosts));
         self.extend_load_if_asked(&mut world, plan_entry, at);
         if self.phase == RunPhase::Boot {
@@ -186,6 +200,9 @@ impl Engine {
         control.announce_clock_changes(plan.kind_and_params().0);
         let now = world.now();
         world.env.faults.periods.on_end(now);
+        if plan.kind_and_params().0 != ROLLOUT_KIND {
+            world.env.faults.disturbances.on_end(now);
+        }
         drop(world);
         self.end_load_extension(plan_entry, now);
     }

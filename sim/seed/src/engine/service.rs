@@ -85,7 +85,8 @@ impl Engine {
         let is_waiting = self.config.has_late_clients()
             || !unmet.is_empty()
             || self.is_any_host_starting(now - started_at)
-            || self.is_any_host_restarting();
+            || self.is_any_host_restarting()
+            || self.migrating_host().is_some();
         if is_waiting && !self.is_recovery_overdue(now, started_at) {
             return self.advance_phase_at(now + LIVENESS_POLL_NS);
         }
@@ -94,6 +95,9 @@ impl Engine {
         }
         self.report_crash_loop("after all faults were healed");
         self.report_unready_host("after all faults were healed");
+        if let Some(host) = self.migrating_host() {
+            self.report_failed_upgrade(host, "did not complete");
+        }
         self.start_inspection(now);
     }
 

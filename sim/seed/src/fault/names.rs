@@ -1,6 +1,6 @@
 //! Fault actions on the lookups and addresses of hosts that run programs.
 
-use host::internal::services::DnsFault;
+use host::internal::addresses::DnsFault;
 
 use super::control::FaultControl;
 

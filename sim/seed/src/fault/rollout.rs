@@ -1,6 +1,5 @@
 //! Fault actions that replace a host's program, and wait for the new one.
 
-use host::NoteKind;
 use host::internal::services::Deployment;
 
 use super::control::FaultControl;
@@ -36,8 +35,12 @@ impl FaultControl<'_> {
         self.has_finished = true;
     }
 
-    /// Tells the report what the fault has left untested.
-    pub fn note_unchecked(&mut self, text: &str) {
-        self.world.env.add_note("", NoteKind::Unchecked, text, None);
+    /// Makes the run vacuous, unless it fails.
+    pub fn leave_untested(&mut self, why: &str) {
+        self.world.run_status.untested_reasons.push(why.into());
+    }
+
+    pub fn is_fault_free(&self, host: usize) -> bool {
+        self.world.supervisor.is_fault_free(host)
     }
 }

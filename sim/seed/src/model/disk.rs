@@ -69,7 +69,7 @@ impl DiskParams {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct DirtyFile {
     dirty_bytes: u64,
     /// Bytes that are being written to the device.
@@ -78,7 +78,7 @@ struct DirtyFile {
 }
 
 /// Tracks a host's dirty bytes: those written to the page cache but not yet to the device.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct DirtyPageTracker {
     dirty_limit_bytes: u64,
     writeback_after_ns: u64,

@@ -25,7 +25,8 @@ host::settings! {
         kind: Text = "";
         /// The hosts to target: leader, follower, one (a random host), minority, majority, each,
         /// there (the host of the triggering event), or names such as n1,n3 or the client c1. Each
-        /// firing picks one of several alternatives, such as `n1|n2,n3`.
+        /// firing picks one of several alternatives, such as `n1|n2,n3`, and then spares `fault_free`
+        /// hosts.
         on: Text = "one";
         /// How long the fault lasts: a duration, a range, `around` (near one of the timeouts in
         /// `swarm.around`), or alternatives separated by `|`. The default, zero, lasts until the
@@ -155,6 +156,11 @@ impl FaultEntry {
             && reader.replace_default(&format!("{section}.times"), "each", "default")
         {
             times = (EACH_OCCURRENCE, EACH_OCCURRENCE);
+            if scope.extends_load || scope.during == FaultPhase::Boot {
+                let text = "this fault needs a limit, or its phase would never end";
+                reader.add_problem(&format!("{section}.times"), text);
+                return None;
+            }
         }
         let targets = targets.ok()?;
         Some(FaultEntry {

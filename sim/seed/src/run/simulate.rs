@@ -85,6 +85,17 @@ fn reach_verdict(
     observers.observer = observers.observer.map(ResumableObserver::wrap);
     let attach = |config| EngineConfig { observers, attachment, ..config };
     let mut run = run_once(runner, options, attach)?;
+    if run.has_starved_workload && run.outcome.verdict == Verdict::Pass && run.outcome.min_acks > 0
+    {
+        // Faults excuse a workload only if it can succeed without them.
+        let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
+        let reasons = run_once(runner, &fault_free, |config| config)?.untested_workloads;
+        if !reasons.is_empty() {
+            run.outcome.verdict = Verdict::Vacuous;
+            run.outcome.undecided.extend(reasons.iter().cloned());
+            run.evidence.vacuity_reasons.extend(reasons);
+        }
+    }
     let ends_at_first_write = !run.has_failed_setup;
     let is_tested_by_new_clients = run.served_count >= run.outcome.min_acks.max(1);
     let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;

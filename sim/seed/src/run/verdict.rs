@@ -174,6 +174,8 @@ pub(super) fn build_outcome(
         first_lossy_power_loss_at: world.env.stats.totals().first_lossy_power_loss_at,
         first_fault_at: world.env.faults.periods.first_began_at(),
         has_failed_setup: history.readiness.has_failed,
+        has_starved_workload: world.run_status.has_starved_workload,
+        untested_workloads: report.untested_reasons.clone(),
         served_count: history.served_count,
         service_times: report.service_times,
         final_loss: FinalLoss(report.final_loss),
@@ -230,7 +232,8 @@ fn collect_evidence(
     (world, history, report): (&World, &mut History, &EngineReport),
 ) -> CheckEvidence {
     let mut evidence = history.collect_evidence(world);
-    evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
+    let untested = report.untested_reasons.iter().chain(&world.run_status.untested_reasons);
+    evidence.vacuity_reasons.extend(untested.cloned());
     evidence.notes.splice(..0, world.env.notes.iter().cloned());
     evidence.notes.extend(fault_effects::madsim_notes(world));
     if world.madsim_usage.has_missed_scripted_fault() {

@@ -87,6 +87,7 @@ impl Scenario {
         }
         let mut details =
             unedited.map_or_else(|| self.convert_settings(), |it| Details::clone(&it.details));
+        details.has_name_faults |= attached.is_some_and(|it| it.details.has_name_faults);
         let known = attached.map_or(&[][..], |it| &it.details.faults);
         details.faults =
             self.faults.iter().map(|spec| FaultEntry::from_released(spec, known)).collect();

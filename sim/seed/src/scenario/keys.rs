@@ -192,7 +192,7 @@ const WHEN_KEY_DOCS: KeyDocs = &[
     (
         "nth",
         "count",
-        "Which occurrence triggers the fault, counted from 1 at the start of the load phase: a \
+        "Which occurrence triggers the fault, counted from 1 at the start of the fault's phase: a \
          number or a range. `each` triggers it at every occurrence, even while it is still \
          active, up to `times` if that is set.",
     ),

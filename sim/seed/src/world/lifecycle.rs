@@ -4,10 +4,13 @@
 //! A crash ends the process and keeps the page cache. A power loss also loses the page cache, and
 //! sends no connection resets. Hosts that share a disk are one machine, and lose power together.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 
 use host::Rng;
 use host::backend::MemoryOp;
+use host::internal::services::SHARED_VOLUMES_DIRECTORY;
 use host::unit::nanos;
 
 use super::World;
@@ -133,16 +136,47 @@ impl World {
             return (0, Vec::new());
         }
         let machine = self.storage.hosts_on_disk_of(host);
-        let specs = || machine.iter().filter_map(|it| Some((*it, self.supervisor.spec(*it)?)));
-        // A disk cannot lose its cache under a host that keeps running.
-        let must_stay_up = specs().any(|(other, spec)| other != host && spec.is_fault_free);
-        if !must_stay_up && !specs().any(|(_, spec)| spec.is_battery_backed) {
+        let keeps_running = |other: usize| other != host && self.supervisor.is_fault_free(other);
+        let keeps_files = |other: usize| {
+            keeps_running(other)
+                || self.supervisor.spec(other).is_some_and(|it| it.is_battery_backed)
+        };
+        let (protected, exposed): (Vec<_>, Vec<_>) =
+            machine.iter().partition(|it| keeps_files(**it));
+        if protected.is_empty() {
             return self.lose_page_cache(host, rng, spec);
         }
-        let victims = if must_stay_up { vec![host] } else { machine };
-        let tasks = victims.iter().map(|it| self.cut_power(*it)).sum();
-        victims.into_iter().for_each(|it| self.report_lossless_power_loss(it));
-        (tasks, Vec::new())
+        let victims: Vec<usize> = machine.into_iter().filter(|it| !keeps_running(*it)).collect();
+        let tasks: u64 = victims.iter().map(|it| self.cut_power(*it)).sum();
+        if exposed.is_empty() {
+            victims.into_iter().for_each(|it| self.report_lossless_power_loss(it));
+            return (tasks, Vec::new());
+        }
+        exposed.iter().for_each(|it| self.supervisor.on_power_loss(*it));
+        let directories = self.exposed_directories(&exposed, &protected);
+        let loss = self.storage.lose_power_in(&mut self.env, &victims, &directories, rng, spec);
+        let owner = self.storage.disk_owner_of(host);
+        victims
+            .into_iter()
+            .filter(|it| *it != owner)
+            .for_each(|it| self.report_lossless_power_loss(it));
+        (tasks + u64::from(loss.lost_bytes > 0), loss.survivors)
+    }
+
+    /// The directories of a shared disk that only the `exposed` hosts use.
+    fn exposed_directories(&self, exposed: &[usize], protected: &[usize]) -> Vec<PathBuf> {
+        let volumes = |hosts: &[usize]| -> BTreeSet<&String> {
+            hosts
+                .iter()
+                .filter_map(|it| self.supervisor.spec(*it))
+                .flat_map(|it| &it.shared_volumes)
+                .collect()
+        };
+        let roots = exposed.iter().map(|host| self.env.hosts[*host].name().into());
+        let own = &volumes(exposed) - &volumes(protected);
+        roots
+            .chain(own.into_iter().map(|name| Path::new(SHARED_VOLUMES_DIRECTORY).join(name)))
+            .collect()
     }
 
     /// Ends everything on a host, without a word to its peers. Returns how many tasks ended.

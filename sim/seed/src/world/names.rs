@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use host::internal::addresses::DnsFault;
 use host::internal::addresses::{
     ADDRESSES_PER_HOST, Attachment, Route, dynamic_address, owner_of_dynamic_address,
 };
-use host::internal::services::{DnsFault, ServiceSpec};
+use host::internal::services::ServiceSpec;
 
 use super::env::Env;
 

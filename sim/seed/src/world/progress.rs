@@ -8,6 +8,10 @@ use crate::event::PhaseTimes;
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
 pub(crate) struct RunStatus {
+    /// What the faults have left untested.
+    pub untested_reasons: Vec<String>,
+    /// Whether a workload has had no success, which the faults may explain.
+    pub has_starved_workload: bool,
     phase_times: PhaseTimes,
     recovery_overdue: bool,
     /// When the read-back began, or a client last reported progress in it.

@@ -107,6 +107,8 @@ pub(crate) enum EngineEvent {
     FaultEnd { plan_entry: usize },
     /// A program on `host` asks for a time without faults.
     PauseFaults { host: usize, until: crate::Time },
+    /// A host that others wait for has become unhealthy with its new version.
+    UnhealthyUpgrade { host: usize },
     /// The guess of the leader has moved to this host.
     LeaderGuessed { host: usize },
     /// The next phase of the run may begin.

@@ -43,6 +43,10 @@ struct Service {
     /// When it last reported that it is ready, if it has in this boot.
     ready_at: Option<Time>,
     deployment: Deployment,
+    /// Whether it has yet to become ready, or to complete, with its new version.
+    is_upgrading: bool,
+    /// Whether another host waits until it is healthy.
+    is_awaited_server: bool,
     has_lost_power: bool,
     /// The delay of the last restart.
     backoff_ns: Time,
@@ -80,6 +84,7 @@ impl Supervisor {
         let mut services: Vec<Service> = specs.iter().map(service).collect();
         for (group, condition) in specs.iter().flat_map(|spec| &spec.dependencies.0) {
             for host in env.hosts_of_group(group) {
+                services[host].is_awaited_server |= *condition == StartCondition::Healthy;
                 services[host].is_awaited_job |= *condition == StartCondition::Completed;
             }
         }
@@ -106,7 +111,9 @@ impl Supervisor {
     /// Changes what the host runs from its next start on. A job runs again for a new version.
     pub fn deploy(&mut self, host: usize, deployment: Deployment) {
         if let Some(service) = self.services.get_mut(host) {
-            service.has_completed &= deployment.is_upgraded == service.deployment.is_upgraded;
+            let is_new_version = deployment.is_upgraded != service.deployment.is_upgraded;
+            service.has_completed &= !is_new_version;
+            service.is_upgrading |= is_new_version;
             service.deployment = deployment;
         }
     }
@@ -118,6 +125,22 @@ impl Supervisor {
         let Some(service) = self.services.get(host) else { return is_up };
         let is_ready = service.ready_at.is_some() || !service.spec.reports_readiness;
         service.has_completed || is_up && is_ready && !service.is_awaited_job
+    }
+
+    /// Whether the host is a job that an upgrade has started again, and that has not completed.
+    pub fn is_migrating(&self, host: usize) -> bool {
+        self.services
+            .get(host)
+            .is_some_and(|it| it.is_upgrading && it.is_awaited_job && !it.has_completed)
+    }
+
+    /// Whether a deployment would give up if the host became unhealthy now, with no fault to blame.
+    pub fn blocks_upgrade(&self, env: &Env, host: usize) -> bool {
+        self.services.get(host).is_some_and(|it| {
+            it.is_upgrading
+                && it.is_awaited_server
+                && !env.faults.disturbances.has_any_since(it.started_at)
+        })
     }
 
     pub fn started_at(&self, host: usize) -> Time {
@@ -167,6 +190,7 @@ impl Supervisor {
         if let Some(service) = self.services.get_mut(host) {
             service.ready_at = Some(now);
             service.was_ready = true;
+            service.is_upgrading &= service.is_awaited_job;
         }
     }
 
@@ -186,7 +210,7 @@ impl Supervisor {
         let streak = service.streak.take();
         // An operator repeats a first start or a deployment that has failed in the midst of faults.
         let is_repeated = (self.is_booting || service.is_awaited_job)
-            && env.faults.periods.has_any_since(service.started_at);
+            && env.faults.disturbances.has_any_since(service.started_at);
         let text = match (failure, policy) {
             (None, RestartPolicy::Unset) if !service.is_awaited_job => return ExitAction::StayDown,
             (None, _)

@@ -16,6 +16,8 @@ const DEFAULT: HealthTiming = HealthTiming {
     start_interval: Duration::from_secs(5),
     retries: 3,
 };
+/// Every start waits for a probe, and idle services are not free.
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// The limits of the settings.
 const TIME_MIN: Duration = Duration::from_millis(1);
 const RETRIES_MAX: u32 = 1_000_000;
@@ -33,12 +35,16 @@ pub(super) fn merge_with_image(service: &mut Service, image: &ImageConfig) {
     let own = service.health_timing;
     let image = image.health_timing;
     let retries = [own.retries, image.retries].into_iter().find(|it| *it > 0);
+    let interval = time([own.interval, image.interval, DEFAULT.interval]);
+    let retries = retries.unwrap_or(DEFAULT.retries).min(RETRIES_MAX);
+    // More probes in the same time.
+    let retries = (interval * retries).as_nanos().div_ceil(interval.min(INTERVAL_MAX).as_nanos());
     service.health_timing = HealthTiming {
-        interval: time([own.interval, image.interval, DEFAULT.interval]),
+        interval: interval.min(INTERVAL_MAX),
         timeout: time([own.timeout, image.timeout, DEFAULT.timeout]),
         start_period: time([own.start_period, image.start_period, DEFAULT.start_period]),
         start_interval: time([own.start_interval, image.start_interval, DEFAULT.start_interval]),
-        retries: retries.unwrap_or(DEFAULT.retries).min(RETRIES_MAX),
+        retries: retries.min(RETRIES_MAX.into()) as u32,
     };
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use compose::{Mount, MountSource, Ownership, Project, Service};
-use programs::internal::{Image, escape_option};
+use programs::internal::{Image, NodeKind, escape_option};
 
 use super::Images;
 use crate::builder::join_words;
@@ -30,13 +30,38 @@ pub(super) fn is_meant_to_last(mount: &Mount) -> bool {
 }
 
 /// The setting of each service, by name.
-pub(super) fn settings(project: &Project, images: &Images) -> BTreeMap<String, String> {
+pub(super) fn settings(
+    project: &Project,
+    images: &Images,
+    previous_images: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
     let all: Vec<_> =
         project.services.iter().map(|it| (it, mounts_of(project, images, it))).collect();
     let uses = all.iter().flat_map(|(service, mounts)| {
         std::iter::repeat_n(mounts, service.replicas as usize).flatten()
     });
-    let sharing = Sharing::of(&uses.collect::<Vec<_>>());
+    let mut sharing = Sharing::of(&uses.collect::<Vec<_>>());
+    // An empty directory gives a volume only its owner, so one with files has precedence.
+    let mut origins = Vec::new();
+    for (service, mounts) in &all {
+        let reference = previous_images.get(&service.name).unwrap_or(&service.image);
+        for mount in mounts {
+            if let MountSource::Volume { name: Some(name), subpath, is_populated: true } =
+                &mount.source
+                && subpath.as_os_str().is_empty()
+                && let Some(id) = images[&service.name].resolve(mount.target.as_ref())
+                && let NodeKind::Directory(entries) = &images[&service.name].node(id).kind
+            {
+                origins.push((
+                    entries.is_empty(),
+                    name.clone(),
+                    (reference.clone(), mount.target.clone()),
+                ));
+            }
+        }
+    }
+    origins.sort_by_key(|(is_empty, ..)| *is_empty);
+    sharing.origins = origins.into_iter().rev().map(|(_, name, origin)| (name, origin)).collect();
     let setting = |(service, mounts): &(&Service, Vec<Mount>)| {
         let word = |mount| sharing.word(mount, &images[&service.name], &project.directory);
         let root = service.is_read_only.then(|| "/:ro".to_string());
@@ -100,6 +125,9 @@ struct Sharing {
     names: BTreeSet<String>,
     /// The outermost real paths, in order.
     bind_roots: Vec<PathBuf>,
+    /// By name, the image and the path with a volume's first files. Compose creates all containers
+    /// before it starts any, so even the first to start finds them.
+    origins: BTreeMap<String, (String, String)>,
 }
 
 fn name_of(mount: &Mount) -> Option<&String> {
@@ -137,7 +165,7 @@ impl Sharing {
         });
         let mut bind_roots: Vec<PathBuf> = families.collect();
         bind_roots.dedup_by(|later, earlier| later.starts_with(earlier));
-        Sharing { names: names.cloned().collect(), bind_roots }
+        Sharing { names: names.cloned().collect(), bind_roots, origins: BTreeMap::new() }
     }
 
     fn word(&self, mount: &Mount, image: &Image, directory: &Path) -> String {
@@ -183,16 +211,22 @@ impl Sharing {
             }
             MountSource::Volume { subpath, is_populated, .. } => {
                 add("subpath", shared_name.map(|_| subpath.display().to_string()));
+                let origin = shared_name.and_then(|name| self.origins.get(name));
+                add("from_image", origin.map(|(image, _)| image.clone()));
+                add("from_path", origin.map(|(_, path)| path.clone()));
                 flags.extend((!is_populated).then_some("nocopy"));
                 String::new()
             }
-            MountSource::Tmpfs { size_bytes, ownership, allows_exec, .. } => {
+            MountSource::Tmpfs { name, size_bytes, ownership, allows_exec } => {
                 add("size", size_bytes.map(|bytes| format!("{bytes}B")));
                 flags.extend((!allows_exec).then_some("noexec"));
-                // Source: `mountToRootfs` in runc.
+                // The driver of a named one does not do that. Source: `mountToRootfs` in runc.
                 let of_image =
                     image.resolve(mount.target.as_ref()).map(|id| image.node(id).permissions);
-                root = Ownership { mode: ownership.mode.or(of_image), ..*ownership };
+                root = Ownership {
+                    mode: ownership.mode.or(of_image.filter(|_| name.is_none())),
+                    ..*ownership
+                };
                 "tmpfs:".into()
             }
             MountSource::Inline { text, ownership } => {

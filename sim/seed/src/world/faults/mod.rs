@@ -52,6 +52,8 @@ pub(crate) struct Faults {
     /// While a fault extends the load phase, the time at which such a fault last acted.
     pub unchanged_since: Option<Time>,
     pub periods: FaultPeriods,
+    /// The same for the plan's faults apart from rollouts, which excuse no failure of what they start.
+    pub disturbances: FaultPeriods,
     corruption_budgets: CorruptionBudgets,
     /// The skipped hosts, as (plan entry, host, exhausted budget).
     skipped_hosts: Vec<(usize, usize, Budget)>,

@@ -257,6 +257,22 @@ impl Storage {
         outcome
     }
 
+    /// Like [`Self::lose_power`], for the `victims` among the hosts of a disk, and only in `directories`.
+    pub(super) fn lose_power_in(
+        &mut self,
+        env: &mut Env,
+        victims: &[usize],
+        directories: &[std::path::PathBuf],
+        rng: &mut Rng,
+        spec: PowerLossSpec<'_>,
+    ) -> PowerLossOutcome {
+        victims.iter().for_each(|host| self.drop_jobs(env, *host));
+        let disk = &mut self.disks[victims[0]];
+        let outcome = disk.lose_power_in(env, directories, rng, spec);
+        disk.report_usage(env);
+        outcome
+    }
+
     fn drop_jobs(&mut self, env: &mut Env, host: usize) {
         for device in self.device_table.devices_of_host(host) {
             // A job that has finished by now takes effect, even if the process dies at this

@@ -124,6 +124,32 @@ impl HostDisk {
         PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors: after.torn_sectors }
     }
 
+    /// Gives `directories` what a power loss would leave of them. The rest stays mounted, and is synced.
+    pub(in crate::world) fn lose_power_in(
+        &mut self,
+        env: &mut Env,
+        directories: &[std::path::PathBuf],
+        rng: &mut Rng,
+        spec: PowerLossSpec<'_>,
+    ) -> PowerLossOutcome {
+        let mounted = self.shared.clone();
+        // The writes of the hosts that keep running are still on their way.
+        let dirty_pages = self.dirty_pages.clone();
+        let outcome = self.lose_power(env, rng, spec);
+        self.dirty_pages = dirty_pages;
+        let after = std::mem::replace(&mut self.shared, mounted);
+        let after = after.borrow();
+        let mut files = self.files();
+        for path in directories {
+            if let Some((at, left)) = files.tree().find(path).zip(after.tree().find(path))
+                && files.tree()[at].is_directory()
+            {
+                files.replace_directory(at, &after.tree().subtree(left), &[]);
+            }
+        }
+        outcome
+    }
+
     fn choose_strict_loss(
         &mut self,
         files: &FileSystem,
