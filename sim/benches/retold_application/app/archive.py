@@ -1,0 +1,87 @@
+"""Keeps orders and notes in a journal of JSON lines."""
+
+import json
+import os
+import threading
+from contextlib import suppress
+from typing import Any
+
+import bugs
+import web
+
+DIRECTORY = os.environ.get("DATA", "/data")
+PATH = f"{DIRECTORY}/journal.jsonl"
+lock = threading.Lock()
+
+
+def contents() -> bytes:
+    try:
+        with open(PATH, "rb") as file:
+            return file.read()
+    except FileNotFoundError:
+        return b""
+
+
+def read(key: str) -> list[str]:
+    values = []
+    # What follows the last newline was never acknowledged, and neither were lines that a power loss damaged.
+    for line in contents().split(b"\n")[:-1]:
+        with suppress(ValueError, KeyError, TypeError):
+            record = json.loads(line)
+            if record["key"] == key:
+                values.append(record["value"])
+    # Senders repeat a delivery whose outcome they do not know.
+    return list(dict.fromkeys(values))
+
+
+class Journal:
+    def __init__(self) -> None:
+        self.file: int | None = None
+        self.size = 0
+
+    def open(self) -> int:
+        """Runs at the first append, so that the service can start on a full disk."""
+        if self.file is None:
+            self.size = contents().rfind(b"\n") + 1
+            self.file = os.open(PATH, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o644)
+            try:
+                directory = os.open(DIRECTORY, os.O_RDONLY)
+                try:
+                    os.fsync(directory)
+                finally:
+                    os.close(directory)
+            except OSError:
+                file, self.file = self.file, None
+                os.close(file)
+                raise
+        return self.file
+
+    def append(self, data: bytes) -> None:
+        file = self.open()
+        # A failed append or a crash can leave half a line, which would swallow the next record.
+        if not bugs.KEEP_TORN_TAIL and os.fstat(file).st_size != self.size:
+            os.ftruncate(file, self.size)
+        written = 0
+        while written < len(data):
+            written += os.write(file, data[written:])
+        os.fsync(file)
+        self.size += len(data)
+
+
+journal = Journal()
+
+
+def route(method: str, path: str, body: Any) -> object:
+    if path not in {"/orders", "/notes"}:
+        raise LookupError(path)
+    key = path[1:]
+    with lock:
+        if method == "GET":
+            return read(key)
+        journal.append("".join(json.dumps({"key": key, "value": value}) + "\n" for value in body).encode())
+    return "stored"
+
+
+if __name__ == "__main__":
+    web.exit_on_sigterm()
+    web.serve("archive", route)
