@@ -3,7 +3,7 @@ description: Downloads a released package, verifies its checksum, and adds its p
 
 inputs:
   version:
-    description: The release, such as 0.2.0. Defaults to the tag in `uses`.
+    description: The release, such as 0.3.0. Defaults to the tag in `uses`.
   url:
     description: The URL of a directory with the packages and SHA256SUMS. Defaults to the release in this action's repository.
   sha256:

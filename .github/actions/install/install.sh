@@ -15,7 +15,7 @@ download() {
 [ "$(uname -sm)" = "Linux x86_64" ] || fail "the packages are for Linux x86_64, and this runner is $(uname -sm)"
 version=${INSTALL_VERSION#v}
 [[ $version =~ ^[0-9]+\.[0-9]+\.[0-9]+[-+.[:alnum:]]*$ ]] ||
-    fail "'$INSTALL_VERSION' is not a release; set the input 'version', such as 0.2.0"
+    fail "'$INSTALL_VERSION' is not a release; set the input 'version', such as 0.3.0"
 [ -n "$INSTALL_URL$INSTALL_REPOSITORY" ] || fail "a local copy of this action has no repository; set the input 'url'"
 url=${INSTALL_URL:-$GITHUB_SERVER_URL/$INSTALL_REPOSITORY/releases/download/v$version}
 url=${url%/}

@@ -45,7 +45,7 @@ jobs:
           path: build
           key: build-${{ github.run_id }}
       - if: steps.build.outputs.cache-hit != 'true'
-        uses: OWNER/REPOSITORY/.github/actions/install@v0.2.0  # Wavetank's repository, and a release
+        uses: OWNER/REPOSITORY/.github/actions/install@v0.3.0  # Wavetank's repository, and a release
         with:
           directory: build
       - name: Build

@@ -47,7 +47,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: sweep
-          image: registry.example/wavetank:0.2.0
+          image: registry.example/wavetank:0.3.0
           command:
             - sh
             - -c
@@ -81,7 +81,7 @@ spec:
       restartPolicy: Never
       containers:
         - name: merge
-          image: registry.example/wavetank:0.2.0
+          image: registry.example/wavetank:0.3.0
           command: [bash, job.sh, merge]
           envFrom:
             - configMapRef: {name: wavetank-sweep}
