@@ -191,7 +191,8 @@ impl ServiceHealthy {
             baseline.describe(least)
         );
         // After a failover, a user's client may ask the old leader first every time.
-        let may_be_redirected = self.runs_commands && view.node_count() > 1;
+        let contacted = (0..view.node_count()).filter(|host| view.was_contacted_by_client(*host));
+        let may_be_redirected = self.runs_commands && contacted.count() > 1;
         if least == Ending::Declined && may_be_redirected {
             return Judgement::Suspicious(text + ". These may be refusals of a former leader");
         }

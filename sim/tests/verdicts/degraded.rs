@@ -108,6 +108,10 @@ fn requests_that_keep_failing_after_a_fault_fail() {
         let phrases = ["keep failing after all faults were healed", "operations without faults"];
         dir.sweep_mode(mode, workload, &crash, "").assert_exit_and_phrases(2, &phrases);
     }
+    // A client that asks only one of the hosts cannot have been sent on by a former leader.
+    let two_hosts = format!("{CRASH}on = 'n1'\n{HEALTHY}");
+    dir.sweep_mode("restarted_busy", PRINTING, &two_hosts, "--set hosts=2")
+        .assert_exit_and_phrases(2, &["keep failing after all faults were healed"]);
     let final_fault = HEALTHY.replace("[]", "['acked_durable']");
     dir.sweep_mode("restarted_errors", BUILT_IN, &final_fault, "")
         .assert_exit_and_phrases(2, &["after the final fault"]);
