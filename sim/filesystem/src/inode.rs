@@ -103,6 +103,10 @@ pub enum LowerDirectory {
     Real(PathBuf),
 }
 
+// An image never changes, and a released type that contains a file system has these traits.
+impl std::panic::UnwindSafe for LowerDirectory {}
+impl std::panic::RefUnwindSafe for LowerDirectory {}
+
 /// A lower entry is installed before it is changed or removed, and never shows through again. A power
 /// loss therefore treats it as any other file, and no whiteouts are needed.
 #[derive(Clone, Debug)]
