@@ -34,7 +34,7 @@ enum CliCommand {
     /// Browse published outages by symptom, and simulate them with and without their fixes.
     Incidents(incidents::IncidentsArgs),
     /// Test an unmodified program under crashes, power loss, and disk and network faults.
-    Storm(storm::StormArgs),
+    Storm(Box<storm::StormArgs>),
     /// Check every state that a power loss could leave, and name the missing fsync.
     Crash(crash::CrashArgs),
     /// List the unsupported syscalls that a program may make, without running it.

@@ -5,10 +5,9 @@ import threading
 import time
 from typing import Any
 
-import psycopg2
-
 import bugs
 import database
+import psycopg2  # type: ignore[import-untyped]
 import web
 from clicks import Clicks
 

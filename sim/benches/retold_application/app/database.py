@@ -5,12 +5,11 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-import psycopg2
-from psycopg2.extensions import connection as Connection
-from psycopg2.extensions import cursor as Cursor
-
 import bugs
+import psycopg2  # type: ignore[import-untyped]
 import web
+from psycopg2.extensions import connection as Connection  # type: ignore[import-untyped]
+from psycopg2.extensions import cursor as Cursor
 
 POOL_SIZE = 10
 MIGRATION_LOCK = 1

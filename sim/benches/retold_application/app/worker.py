@@ -5,12 +5,11 @@ import time
 from contextlib import closing
 from typing import Any
 
-import psycopg2
-from psycopg2.extensions import cursor as Cursor
-
 import bugs
 import database
+import psycopg2  # type: ignore[import-untyped]
 import web
+from psycopg2.extensions import cursor as Cursor  # type: ignore[import-untyped]
 
 MAX_ATTEMPTS = 3
 
