@@ -132,7 +132,7 @@ impl Networks<'_> {
                      remove it and connect to services by name"
                 )))
             }
-            // No other container is within its reach, as on a network of its own.
+            // It reaches no other container, as on a private network.
             "host" => {
                 diagnostics.not_modelled("network_mode");
                 Ok(Some("host".into()))

@@ -12,7 +12,7 @@ use host::settings::Setting;
 use crate::machine::Machine;
 
 thread_local! {
-    /// The hosts at the static addresses that programs have used. Each run has a thread of its own.
+    /// The hosts at the static addresses that programs have used. Each run has a new thread.
     static STATIC_OWNERS: RefCell<BTreeMap<Ipv4Addr, String>> = RefCell::default();
 }
 

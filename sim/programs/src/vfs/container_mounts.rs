@@ -79,7 +79,7 @@ impl ContainerStart<'_> {
         let new = &self.container.instance;
         let tree = || image_root::root_tree(self.container, self.launch, self.now);
         let Some(old) = files.tree()[root].lower().and_then(overlay::instance_of) else {
-            // A crash test brings a disk of its own.
+            // A crash test supplies the disk.
             if root != ROOT {
                 files.install_tree(root, &tree()?);
             }

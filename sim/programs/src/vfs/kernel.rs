@@ -1,5 +1,5 @@
 //! The kernel's state for open files. Containers that share a volume run on one kernel, so their locks,
-//! mappings, FIFOs, sockets and watches work across them. Any other host has a kernel of its own.
+//! mappings, FIFOs, sockets and watches work across them. Any other host has a separate kernel.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::machine::Machine;
 use crate::net::SocketFiles;
 
 thread_local! {
-    /// The kernels that another container can join. Each run has a thread of its own.
+    /// The kernels that another container can join. Each run has a new thread.
     static SHARED: RefCell<Vec<Weak<Kernel>>> = RefCell::default();
 }
 

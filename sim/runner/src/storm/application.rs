@@ -154,7 +154,7 @@ impl Application {
         let servers = self.project.services.iter().filter(|it| !self.is_test_client(it));
         let (stock, own): (Vec<_>, Vec<_>) =
             servers.partition(|service| stock::is_stock(service, &images[&service.name].config));
-        // Whoever runs nothing but stock software is testing that.
+        // If all servers are stock software, they are the system under test.
         if own.iter().any(|service| !self.is_job(service)) {
             self.third_party_services = stock.iter().map(|service| service.name.clone()).collect();
         }
