@@ -85,6 +85,18 @@ impl OpenFile {
         }
     }
 
+    /// Undoes a read at the file's own offset, whose buffer was not writable.
+    pub fn put_back(&self, data: &[u8]) {
+        match &self.kind {
+            FileKind::Regular(_) | FileKind::ReadOnly(_) => {
+                self.offset.update(|offset| offset.saturating_sub(data.len() as u64))
+            }
+            FileKind::Pipe(pipe) if !data.is_empty() => pipe.put_back(data),
+            FileKind::Socket(socket) => socket.put_back(data, MessageFlags::empty()),
+            _ => {}
+        }
+    }
+
     /// Writes at `offset`, or at the file's own offset. Returns the number of bytes written. `flags`
     /// are added to the description's own for this write.
     pub async fn write(

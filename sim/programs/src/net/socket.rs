@@ -251,6 +251,16 @@ impl Socket {
         Ok(incoming)
     }
 
+    /// Undoes a `receive` whose buffer was not writable. Linux keeps the bytes of a stream, but drops
+    /// a datagram.
+    pub fn put_back(&self, data: &[u8], flags: MessageFlags) {
+        if let State::Connected(stream) = self.state()
+            && !flags.intersects(MessageFlags::MSG_PEEK | MessageFlags::MSG_ERRQUEUE)
+        {
+            stream.put_back(data);
+        }
+    }
+
     async fn wait_for_input(
         &self,
         ctx: &Context,

@@ -218,6 +218,16 @@ impl Stream {
         Ok(incoming)
     }
 
+    /// Undoes the read of `data`, unless it was a message.
+    pub fn put_back(&self, data: &[u8]) {
+        if !self.keeps_boundaries && !data.is_empty() {
+            self.unread_bytes.update(|unread| unread + data.len());
+            let data = Bytes::copy_from_slice(data);
+            let segment = Segment { data, files: Vec::new(), cause: causes::current() };
+            self.received.borrow_mut().push_front(segment);
+        }
+    }
+
     /// See [`Socket::preview`].
     pub fn preview(&self, buffer: &mut [u8]) -> Option<Preview> {
         let is_open = !self.is_at_end() && !self.write_shut_down.get() && !self.has_error();

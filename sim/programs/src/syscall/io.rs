@@ -56,8 +56,13 @@ async fn read_into(
     buffers: Buffers,
     offset: Option<u64>,
 ) -> SysResult<usize> {
-    let data = file_for(ctx, fd, &buffers)?.read(ctx, buffers.capacity(), offset).await?;
-    ctx.scatter(&buffers, &data)
+    let file = file_for(ctx, fd, &buffers)?;
+    let data = file.read(ctx, buffers.capacity(), offset).await?;
+    ctx.scatter(&buffers, &data).inspect_err(|_| {
+        if offset.is_none() {
+            file.put_back(&data);
+        }
+    })
 }
 
 async fn write_from(

@@ -47,7 +47,7 @@ pub async fn recvfrom(
     let (socket, blocking) = lookup(ctx, sockfd)?;
     let buffer = ctx.memory().buffer(buf.0, len);
     let incoming = socket.receive(ctx, buffer.capacity(), flags, blocking).await?;
-    ctx.scatter(&buffer, &incoming.data)?;
+    ctx.scatter(&buffer, &incoming.data).inspect_err(|_| socket.put_back(&incoming.data, flags))?;
     src_addr.write(ctx, addrlen, &sender(&socket, &incoming))?;
     Ok(received_len(&incoming, flags))
 }
@@ -128,7 +128,8 @@ pub async fn recvmsg(
     let header = memory.read(msg.0)?;
     let buffers = memory.buffers(Ptr::new(header.msg_iov as u64), header.msg_iovlen)?;
     let mut incoming = socket.receive(ctx, buffers.capacity(), flags, blocking).await?;
-    ctx.scatter(&buffers, &incoming.data)?;
+    ctx.scatter(&buffers, &incoming.data)
+        .inspect_err(|_| socket.put_back(&incoming.data, flags))?;
     OutSockaddr(header.msg_name as u64).write(
         ctx,
         field!(msg.0, msghdr.msg_namelen),

@@ -88,6 +88,8 @@ static void exchange(int fds[2], int epoll) {
     wait_for_bytes(fds[0], len);
     assert(call(SYS_read, fds[0], received, -1, 0) == -EFAULT);
     assert(call(SYS_read, fds[0], received, 1L << 48, 0) == -EFAULT);
+    // The data stays in the socket.
+    assert(call(rand() % 2 ? SYS_read : SYS_recvfrom, fds[0], (void *)8, len, 0) == -EFAULT);
     assert(call(SYS_recvfrom, fds[0], received, 1, MSG_PEEK) == 1);
     assert(call(SYS_epoll_wait, epoll, &event, 1, 0) == 1);
     for (int done = 0; done < len;) {
