@@ -35,6 +35,9 @@ host::events! {
         /// A new term or vote was queued for the WAL, where it ends at `wal_end`.
         VoteQueued = "vote_queued" { group: u32, term: u64, vote: u64, wal_segment: u64, wal_end: u64 }
             => Fine, "writes term {term} and its vote";
+        /// A follower acknowledged entries to the leader of a term that it has left since.
+        EarlierTermAcked = "earlier_term_acked" { group: u32, term: u64, index: u64 }
+            => Fine, "acknowledges index {index} in the earlier term {term}";
         /// A leader advanced its commit index, to an entry that ends at `wal_end` in its own WAL.
         CommitDecided = "commit_decided" {
             group: u32,

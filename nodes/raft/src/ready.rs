@@ -318,12 +318,17 @@ impl Driver {
     }
 
     /// Returns the highest append acknowledgement in `messages`, with the WAL position that it
-    /// depends on.
+    /// depends on. Those of earlier terms, whose entries may be gone, are reported to the checks here.
     fn highest_append_ack(&self, group_index: usize, messages: &[Message]) -> Option<AppendAck> {
-        let store = self.groups[group_index].raw_node.store();
+        let group = &self.groups[group_index];
+        let store = group.raw_node.store();
         let acks = messages.iter().filter(|m| {
             m.get_msg_type() == MessageType::MsgAppendResponse && !m.reject && m.index > 0
         });
+        for m in acks.clone().filter(|m| m.term < group.raw_node.raft.term) {
+            let (group, term, index) = (group.id, m.term, m.index);
+            self.host.emit(RaftAudit::EarlierTermAcked { group, term, index });
+        }
         let ack = |m: &Message| {
             let location = store.wal_location(m.index, m.term)?;
             Some(AppendAck { term: m.term, index: m.index, to: m.to, wal_location: location })

@@ -55,6 +55,12 @@ impl FsyncBeforeAck {
         ack: &LogEntryAck,
         durable: impl Fn(&str) -> u64,
     ) -> Result<(), Finding> {
+        if ack.wal_end_offset == 0 {
+            self.compared_count += 1;
+            let (name, index) = (node_name(host), ack.index);
+            let text = format!("{name} acknowledged entry {index}, which is not in its WAL");
+            return Err(Finding::on_host(host, text));
+        }
         if self.oldest_segments.get(&host).is_some_and(|oldest| ack.wal_segment < *oldest) {
             return Ok(());
         }
@@ -142,6 +148,14 @@ mod tests {
             "n2 acknowledged entry 17 to n1 while 96 bytes of wal/00000002 up to that entry were \
              not durable"
         );
+    }
+
+    #[test]
+    fn acknowledging_entry_that_was_never_written_fails() {
+        let unwritten = LogEntryAck { wal_segment: 0, wal_end_offset: 0, ..SAMPLE_ACK };
+        let mut check = FsyncBeforeAck::default();
+        check.oldest_segments.insert(1, 3);
+        assert!(check.check_ack(1, &unwritten, |_| 400).is_err());
     }
 
     #[test]

@@ -46,8 +46,8 @@ struct TermSupport {
 #[derive(Default)]
 struct MemberState {
     membership: Option<RaftMembership>,
-    /// The highest index that it has acknowledged in each term, as (term, index), latest last.
-    acked_by_term: Vec<(u64, u64)>,
+    /// The highest index that it has acknowledged in each term.
+    acked_by_term: BTreeMap<u64, u64>,
     support_by_term: BTreeMap<u64, TermSupport>,
     has_entries: bool,
     /// While it must abstain: the term of the first leader that it followed, or `u64::MAX`.
@@ -55,6 +55,13 @@ struct MemberState {
     /// The term of the latest leader, and the first commit index that this boot learned from it.
     catch_up_target: Option<(u64, u64)>,
     applied_index: u64,
+}
+
+impl MemberState {
+    fn record_ack(&mut self, term: u64, index: u64) {
+        let acked = self.acked_by_term.entry(term).or_default();
+        *acked = index.max(*acked);
+    }
 }
 
 #[derive(Default)]
@@ -105,10 +112,7 @@ impl GroupState {
                 member.has_entries = true;
                 member.abstains_until_term.take_if(|term| term_last >= *term);
             }
-            RaftEvent::AppendAcked { term, index, .. } => match member.acked_by_term.last_mut() {
-                Some((last_term, acked)) if *last_term == term => *acked = index.max(*acked),
-                _ => member.acked_by_term.push((term, index)),
-            },
+            RaftEvent::AppendAcked { term, index, .. } => member.record_ack(term, index),
             RaftEvent::Committed { index, .. } => self.commit_index = self.commit_index.max(index),
             RaftEvent::Applied { last, .. } | RaftEvent::SnapshotInstalled { index: last, .. } => {
                 member.applied_index = last.max(member.applied_index)
@@ -174,13 +178,12 @@ impl GroupState {
                 }
                 let has_entry = |voter: usize| {
                     if voter == host {
+                        // An entry that has not been written ends at 0.
                         return !waits_for_fsync
-                            || view.durable_len(host, &self.wal_path.1) >= wal_end
+                            || (1..=view.durable_len(host, &self.wal_path.1)).contains(&wal_end)
                             || !has_top_level_wal(view, host);
                     }
-                    // Of the acknowledgements that a follower sends together, it reports the highest.
-                    let mut acks = self.members[voter].acked_by_term.iter().rev();
-                    acks.any(|(acked_term, acked)| *acked_term >= term && *acked >= index)
+                    self.members[voter].acked_by_term.get(&term) >= Some(&index)
                 };
                 if let Some(names) = self.lacks_quorum(host, has_entry) {
                     return Err(broken_rule!(
@@ -188,6 +191,9 @@ impl GroupState {
                         "committed entry {index} when {names} had stored it"
                     ));
                 }
+            }
+            RaftAudit::EarlierTermAcked { term, index, .. } => {
+                self.members[host].record_ack(term, index)
             }
             RaftAudit::VoteDecided { candidate, candidate_log, own_log, .. } => {
                 require!(
@@ -283,6 +289,7 @@ impl QuorumBacked {
             (
                 Some(
                     RaftAudit::HeartbeatAccepted { group, .. }
+                    | RaftAudit::EarlierTermAcked { group, .. }
                     | RaftAudit::CommitLearned { group, .. }
                     | RaftAudit::AbstentionEnded { group, .. }
                     | RaftAudit::VoteDecided { group, .. }

@@ -7,8 +7,9 @@
 //! an event whenever they exceed the previous maximum of that boot by 32, so an excess of up to 32
 //! can go unnoticed. Connections are counted only as tasks, and `in_flight_bounded` covers bytes.
 //!
-//! A process that resumes from a pause accepts its whole backlog of connections, most of which their
-//! clients have given up. That is not a leak, so its tasks count again only after `BACKLOG_DRAIN_NS`.
+//! A process that resumes from a pause or the stall of a thread accepts its whole backlog of connections,
+//! most of which their clients have given up. That is not a leak, so its tasks count again only after
+//! `BACKLOG_DRAIN_NS`.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -47,7 +48,7 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
 #[derive(Default)]
 struct WaitersBounded {
     limit: u64,
-    /// When each host last resumed from a pause.
+    /// When each host last resumed from a pause or a stall.
     resumed_at: BTreeMap<usize, Time>,
     compared_count: u64,
 }
@@ -108,7 +109,9 @@ impl Check for WaitersBounded {
             return Ok(());
         }
         let kernel_event = observed.get();
-        if let Some(KernelEvent::Resumed { .. }) = kernel_event {
+        if let Some(KernelEvent::Resumed { .. } | KernelEvent::FaultOver { kind: "thread_stall" }) =
+            kernel_event
+        {
             self.resumed_at.insert(observed.host, observed.at);
         }
         // A program is one task, whatever it does.
