@@ -51,6 +51,9 @@ host::settings! {
     pub enum WireProtocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
+/// A server that does not know deletes may reply 200, 404 or `+OK`, but none of these.
+const DELETE_CONFIRMATIONS: [&[u8]; 4] = [b":1\r\n", b"DELETED", b"HTTP/1.1 204", b"HTTP/1.0 204"];
+
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
 type DecodeResult = Result<Option<(ServiceResponse, usize)>, String>;
 
@@ -238,6 +241,8 @@ pub(crate) struct ServiceConnection {
     problem: Option<ServerProblem>,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
+    /// Whether the last response is one that only a server with deletes gives to a delete.
+    pub(crate) has_confirmed_delete: bool,
 }
 
 impl ServiceConnection {
@@ -261,6 +266,7 @@ impl ServiceConnection {
             monitor: ReplyMonitor::default(),
             problem: None,
             is_closed: false,
+            has_confirmed_delete: false,
         })
     }
 
@@ -307,6 +313,8 @@ impl ServiceConnection {
             if let Some((response, len)) =
                 self.protocol.decode(&self.read_buffer, is_get, closed)?
             {
+                self.has_confirmed_delete =
+                    DELETE_CONFIRMATIONS.iter().any(|it| self.read_buffer.starts_with(it));
                 self.is_closed =
                     closed || self.protocol.closes_after_response(&self.read_buffer.split_to(len));
                 return Ok(match response {

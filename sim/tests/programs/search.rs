@@ -233,6 +233,17 @@ fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
 }
 
 #[test]
+fn delete_that_a_server_confirms_must_take_effect() {
+    let dir = project("ignored_delete", "none");
+    let options = "--calm --duration 1s --seed 0 --set value_size=0B";
+    storm(&dir, options, "confirmed_delete_is_ignored")
+        .assert_exit_and_phrases(1, &["failed in a probe", "acknowledged writes lost"]);
+    for server in ["unknown_method_gets_200", "any_method_is_a_put"] {
+        storm(&dir, options, server).assert_exit_and_phrases(0, &["left out: deletes"]);
+    }
+}
+
+#[test]
 fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
     let dir = project("probe_crash", "none");
     let options = "--duration 1s --calm --seed 0";

@@ -103,6 +103,8 @@ pub(super) struct WireClient {
     pub number: u64,
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
+    doubts_deletes: bool,
+    has_confirmed_delete: bool,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -128,6 +130,8 @@ impl WireClient {
             protocol: params.protocol,
             number: 0,
             doubts_disk_errors: params.swarm,
+            doubts_deletes: params.doubts_deletes,
+            has_confirmed_delete: false,
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -196,7 +200,11 @@ impl WireClient {
                 && outcome.has_response()
                 && self.client.has_recent_injected_error()
         };
+        let is_doubted = self.doubts_deletes
+            && matches!(request, ServiceRequest::Delete { .. })
+            && !self.has_confirmed_delete;
         let kind = match outcome {
+            SendOutcome::Response(ServiceResponse::Done) if is_doubted => JepsenEventType::Info,
             SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
             _ if outcome.had_no_effect() && !follows_disk_error() => JepsenEventType::Fail,
             _ => JepsenEventType::Info,
@@ -265,6 +273,7 @@ impl WireClient {
         let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
         let is_served =
             matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
+        self.has_confirmed_delete = stream.has_confirmed_delete;
         self.problem = stream.take_problem().filter(|_| !is_served);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {

@@ -92,6 +92,7 @@ struct Probe {
     abilities: ServerAbilities,
     write_count: u64,
     delay_s: u64,
+    doubts_deletes: bool,
 }
 
 impl Probe {
@@ -106,7 +107,8 @@ impl Probe {
     fn settings(self) -> Settings {
         let load =
             [("count", self.write_count.to_string()), ("delay", format!("{}s", self.delay_s))];
-        let load = load.into_iter().chain(self.abilities.settings());
+        let doubts = self.doubts_deletes.then(|| ("doubts_deletes", "true".into()));
+        let load = load.into_iter().chain(self.abilities.settings()).chain(doubts);
         let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
         settings.push(("duration".into(), format!("{}s", self.delay_s + 10)));
         settings.extend(load.map(|(key, value)| (format!("workload.0.{key}"), value)));
@@ -140,6 +142,10 @@ fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String>
     let reason = violation.or(crash_note(run)).or(mistake).and_then(|text| text.lines().next());
     let reason = reason.unwrap_or("the server refused them or did not answer");
     Some(crate::text::truncate_with_ellipsis(reason, 200))
+}
+
+fn has_lost_write(run: &OutcomeWithEvidence) -> bool {
+    run.evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")
 }
 
 fn crash_note(run: &OutcomeWithEvidence) -> Option<&String> {
@@ -226,8 +232,12 @@ fn find_abilities(
     mut run: impl FnMut(Probe) -> Result<OutcomeWithEvidence, Error>,
 ) -> Result<(ProbeReport, Option<Probe>), Error> {
     let mut report = ProbeReport::default();
-    let mut probe =
-        Probe { abilities: report.abilities, write_count: WRITE_COUNT, delay_s: DELAYS_S[0] };
+    let mut probe = Probe {
+        abilities: report.abilities,
+        write_count: WRITE_COUNT,
+        delay_s: DELAYS_S[0],
+        doubts_deletes: false,
+    };
     let tries_deletes = !is_set(user_settings, "deletes");
     let value_sizes: &[u64] = if is_set(user_settings, "value_size") { &[] } else { &VALUE_SIZES };
     let in_flight = (!is_set(user_settings, "in_flight")).then_some(in_flight);
@@ -254,7 +264,14 @@ fn find_abilities(
     // A replica may refuse every write.
     let tolerated = unsuccessful_count(&plain.outcome);
     if tries_deletes {
-        match describe_problem(&run(probe.with(true, 0))?, tolerated) {
+        let result = run(probe.with(true, 0))?;
+        // A server without deletes may seem to acknowledge one. It has a bug if it confirms that the key
+        // is gone, and then serves it again.
+        let doubting = Probe { doubts_deletes: true, ..probe.with(true, 0) };
+        if has_lost_write(&result) && has_lost_write(&run(doubting)?) {
+            report.failing_settings = Some(doubting.settings());
+        }
+        match describe_problem(&result, tolerated).filter(|_| report.failing_settings.is_none()) {
             None => report.abilities.deletes = true,
             Some(problem) => report.omissions.push(format!(
                 "deletes (`--set deletes={DELETES}` sends them), which the probe ruled out: {problem}"
@@ -276,7 +293,7 @@ fn find_abilities(
         let is_bug = value_size == VALUE_SIZES[0]
             && matches!(result.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
             && describe_problem(&run(Probe { write_count: FEW_WRITES, ..tried })?, 0).is_none();
-        report.failing_settings = is_bug.then(|| tried.settings());
+        report.failing_settings = report.failing_settings.or(is_bug.then(|| tried.settings()));
         let Some(problem) = describe_problem(&result, tolerated).filter(|_| !is_bug) else {
             report.abilities.value_size = value_size;
             break;

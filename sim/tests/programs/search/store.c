@@ -154,6 +154,14 @@ static void serve(int fd) {
         return reply(fd, 200, old->value, old->header.length);
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
+    if (has("confirmed_delete_is_ignored") && request[0] == 'D') return reply(fd, 204, "", 0);
+    if (has("unknown_method_gets_200") && request[0] == 'D') return reply(fd, 200, "", 0);
+    if (has("any_method_is_a_put") && request[0] == 'D') {
+        header.length = 0;
+        header.checksum = checksum(&header, body);
+        append(log_fd, apply(&header, body), 1);
+        return reply(fd, 204, "", 0);
+    }
     if (has("overwrite_reports_corruption") && old && request[0] == 'P') return reply(fd, 500, "page 7 is corrupt", 17);
     if (has("no_delete_after_restart") && has_recovered && request[0] == 'D') return reply(fd, 500, "the index is closed", 19);
     if (has("full_log_drops_keys") && lseek(log_fd, 0, SEEK_END) > 2000000) entry_count = 0;
