@@ -91,6 +91,24 @@ fn a_held_or_paused_server_may_still_exit_because_of_a_failed_fsync() {
 }
 
 #[test]
+fn the_stall_of_another_thread_does_not_let_a_late_exit_pass() {
+    for (pause, code, text) in [("0.5", 0, "PASS"), ("3", 6, "exited long after an injected error")]
+    {
+        let body = format!(
+            "duration = '8s'
+            fault = [
+                {{ kind = 'sync_error', share = '100%', lasts = '1s' }},
+                {{ kind = 'thread_stall', thread = 'tail', when = '0s', lasts = '7s' }},
+            ]
+            workload = [{{ kind = 'program', run = 'sleep 7', count = 1 }}]
+            cluster.hosts = 1
+            cluster.program = \"sh -c 'tail -f /dev/null & sleep 1.5; echo > f; sync f || {{ sleep {pause}; exit 1; }}; sleep 99'\""
+        );
+        assert_output(&write_cluster("late_exit", &body), "run s.toml", code, &[text]);
+    }
+}
+
+#[test]
 fn a_server_may_exit_because_the_fsync_of_its_killed_predecessor_failed() {
     let directory = write_cluster(
         "inherited_error",

@@ -11,15 +11,29 @@ pub(super) struct ErrorGrace {
     extension_ns: Time,
     /// The end of the latest delay, so that overlapping delays count once.
     delayed_until: Time,
+    /// The part of the extension that stalled threads account for.
+    stall_ns: Time,
 }
 
 impl ErrorGrace {
     pub fn new(error_at: Time) -> ErrorGrace {
-        ErrorGrace { error_at, extension_ns: 0, delayed_until: error_at }
+        ErrorGrace { error_at, extension_ns: 0, delayed_until: error_at, stall_ns: 0 }
     }
 
     pub fn covers(&self, time: Time) -> bool {
         time <= self.error_at + GRACE_NS + self.extension_ns
+    }
+
+    /// Whether only the stall of a thread has kept it from ending.
+    pub fn covers_only_by_stall(&self, time: Time) -> bool {
+        self.covers(time) && !self.covers(time + self.stall_ns)
+    }
+
+    /// Adds a period in which a thread was stalled, which the exit may have been waiting for.
+    pub fn extend_by_stall(&mut self, stall: Range<Time>) {
+        let before_ns = self.extension_ns;
+        self.extend(stall, Time::MAX);
+        self.stall_ns += self.extension_ns - before_ns;
     }
 
     /// Adds a period in which a fault may have kept the node from exiting, as long as all extensions

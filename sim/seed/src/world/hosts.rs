@@ -296,6 +296,17 @@ impl Host {
         }
     }
 
+    /// See [`ErrorGrace::extend_by_stall`].
+    pub(super) fn extend_error_grace_by_stall(&mut self, stall: Range<Time>) {
+        if let Some(grace) = &mut self.error_grace {
+            grace.extend_by_stall(stall);
+        }
+    }
+
+    pub(super) fn is_error_recent_only_by_stall(&self, now: Time) -> bool {
+        self.error_grace.as_ref().is_some_and(|grace| grace.covers_only_by_stall(now))
+    }
+
     /// Whether an injected error or a failed allocation is recent enough to excuse an exit.
     pub(crate) fn has_recent_injected_error(&self, now: Time) -> bool {
         self.error_grace.as_ref().is_some_and(|grace| grace.covers(now))

@@ -270,6 +270,19 @@ impl World {
             } else {
                 NodeFailureCause::Unexplained
             };
+        // The exit did not need the stalled thread. It is unrelated to the error, or else the program has
+        // given up waiting for that thread, and nothing tells which.
+        if error.is_some()
+            && stopped_by.is_none()
+            && state.is_error_recent_only_by_stall(self.now())
+            && self.cpus.program_holds(host).has_stalled_thread()
+        {
+            self.run_status.untested_reasons.push(format!(
+                "{} exited long after an injected error, while a thread was stalled, so the error may or \
+                 may not excuse that; test the two faults separately",
+                state.name()
+            ));
+        }
         self.kill_live_process(host);
         let is_due_to_fault = stopped_by.is_some()
             || error.is_some() && !matches!(failure, NodeFailureCause::Unexplained);

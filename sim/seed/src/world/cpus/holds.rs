@@ -135,6 +135,11 @@ impl ProgramHolds {
         !self.faults.is_empty()
     }
 
+    /// Whether a thread is held until its fault ends.
+    pub fn has_stalled_thread(&self) -> bool {
+        self.faults.iter().flat_map(|it| it.held_until.values()).any(|end| *end == Time::MAX)
+    }
+
     /// Samples how long a thread computes before its syscall. Overlapping faults add up.
     pub fn sample_compute_time(&mut self, env: &mut Env, host: usize) -> Duration {
         let now = env.now();
@@ -169,7 +174,10 @@ impl ProgramHolds {
             }
         }
         let wait_ns = Some((until - now).min(RECHECK_NS)).filter(|ns| *ns > 0)?;
-        env.hosts[host].extend_error_grace(now..now + wait_ns, delay_max_ns);
+        match delay_max_ns {
+            Time::MAX => env.hosts[host].extend_error_grace_by_stall(now..now + wait_ns),
+            _ => env.hosts[host].extend_error_grace(now..now + wait_ns, delay_max_ns),
+        }
         Some(Duration::from_nanos(wait_ns))
     }
 }
