@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use host::human::count_with_noun;
 use host::text::shell_quote;
+use kernel::check::FinalFault;
 use kernel::error::Error;
 use kernel::outcome::{FailureClass, Outcome};
 use kernel::plan::{FiredFault, LatencyJitterMode, When};
@@ -101,6 +102,14 @@ pub fn render_plan(result: &ShrinkResult, command: &str) -> String {
     }
     if let Some(load_ns) = plan.load {
         text.push_str(&format!("    the load phase ends after {}\n", format_seconds(load_ns)));
+    }
+    let final_fault = match result.final_fault() {
+        FinalFault::PowerLoss => Some("a power loss"),
+        FinalFault::Crash => Some("a crash"),
+        _ => None,
+    };
+    if let Some(fault) = final_fault.filter(|_| result.failure.check == "acked_durable") {
+        text.push_str(&format!("    the final fault follows: {fault} of every host\n"));
     }
     if result.clients.is_empty()
         && result.original_size.ops > 0
