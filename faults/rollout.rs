@@ -10,12 +10,13 @@
 use std::time::Duration;
 
 use host::internal::services::Deployment;
-use host::unit::{nanos, show_duration};
+use host::unit::{Ratio, nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
 
 use crate::join_host_names;
 
 const POLL_INTERVAL_NS: u64 = 100_000_000;
+const ALL: Ratio = Ratio(1_000_000);
 
 host::settings! {
     /// What a rollout does to each host.
@@ -32,6 +33,9 @@ host::settings! {
         pause: Duration = "1s", "1ms..1h";
         /// How long a host may take to stop, and to become ready.
         within: Duration = "2min", "100ms..1h";
+        /// Below 100%, the rollout ends at about this share of its hosts, but not before the first or
+        /// after the last. The rest of the run then has mixed versions.
+        stops_at: Ratio = "100%";
     }
 }
 
@@ -75,6 +79,21 @@ impl Progress {
 }
 
 impl RolloutParams {
+    /// Splits the hosts into those that the rollout is meant to reach, and the rest.
+    fn split<'a>(
+        &self,
+        control: &FaultControl<'_>,
+        hosts: &'a [usize],
+    ) -> (&'a [usize], &'a [usize]) {
+        let changed: Vec<_> =
+            (0..hosts.len()).filter(|index| !control.is_fault_free(hosts[*index])).collect();
+        if changed.len() < 2 || self.stops_at >= ALL {
+            return (hosts, &[]);
+        }
+        let last = (changed.len() - 1) * self.stops_at.0 as usize / ALL.0 as usize;
+        hosts.split_at(changed[last] + 1)
+    }
+
     fn deployment_after(&self, before: Deployment) -> Deployment {
         Deployment {
             recreation_count: before.recreation_count + u32::from(self.change != Change::Restart),
@@ -91,11 +110,15 @@ impl Fault for RolloutParams {
             Change::Recreate => "re-creates",
             Change::Upgrade => "upgrades",
         };
-        let names = join_host_names(control, hosts);
-        match hosts {
-            [_] => format!("{verb} {names}"),
-            _ => format!("{verb} {names}, {} apart", show_duration(self.pause)),
+        let (reached, rest) = self.split(control, hosts);
+        let mut text = format!("{verb} {}", join_host_names(control, reached));
+        if reached.len() > 1 {
+            text += &format!(", {} apart", show_duration(self.pause));
         }
+        if !rest.is_empty() {
+            text += &format!(", but not {}", join_host_names(control, rest));
+        }
+        text
     }
 
     fn again(&self, control: &mut FaultControl<'_>, hosts: &[usize], number: u64) {
@@ -123,7 +146,11 @@ impl Fault for RolloutParams {
                 (POLL_INTERVAL_NS, enter(Stage::AwaitReady))
             }
             Stage::AwaitReady if control.has_started_up(host) => {
-                if progress.index + 1 == hosts.len() {
+                let (reached, rest) = self.split(control, hosts);
+                if progress.index + 1 == reached.len() {
+                    if self.change == Change::Upgrade {
+                        control.note_mixed_versions(rest);
+                    }
                     return control.finish();
                 }
                 control.rouse_clients();
@@ -143,7 +170,7 @@ impl Fault for RolloutParams {
         hosts.iter().for_each(|host| control.boot(*host));
         let is_left =
             |host: &usize| !control.deployment(*host).is_upgraded && !control.is_fault_free(*host);
-        if self.change == Change::Upgrade && hosts.iter().any(is_left) {
+        if self.change == Change::Upgrade && self.split(control, hosts).0.iter().any(is_left) {
             control.leave_untested("the upgrade ended before it had reached all hosts");
         }
         control.emit_fault_ended("rollout", &hosts[..1]);

@@ -27,7 +27,7 @@ use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
 use application_faults::{
-    application_faults, at_own_services, name_faults, upgrade, upgrade_faults,
+    application_faults, at_own_services, final_outage, name_faults, upgrade, upgrade_faults,
 };
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
@@ -340,7 +340,9 @@ impl StormConfig {
         }
         if let Some(application) = self.application.as_ref().filter(|_| !self.final_fault_only) {
             let faults = application_faults(application, load_end, !self.runs_test_template());
-            scenario = scenario.append("fault", faults);
+            let has_callers = application.host_count() > 1 && !self.runs_test_template();
+            let outage = has_callers.then(|| final_outage(application, load_end));
+            scenario = scenario.append("fault", faults.into_iter().chain(outage));
         }
         // Mixed versions must last for an election and some requests.
         let pause = (4 * failover).max(Duration::from_secs(1));

@@ -216,7 +216,7 @@ fn worker_that_never_reconnects_fails_in_some_seed() {
     };
     write_worker("sleep 999");
     let mut report = String::new();
-    let seed = search_from_recorded_seed("stuck_worker", 0..100, |seed| {
+    let seed = search_from_recorded_seed("stuck_worker", 0..20, |seed| {
         let output = run(seed, "");
         report =
             Vec::from_iter(String::from_utf8_lossy(&output.stdout).split_whitespace()).join(" ");

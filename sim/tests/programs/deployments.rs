@@ -182,13 +182,43 @@ fn an_upgrade_meets_old_data_and_mixed_versions() {
         )
     };
     assert_output(&directory, &storm("--previous ./old"), 0, &[]);
-    let trace = assert_output(&directory, "run s.toml --trace full", 0, &[]);
+    let trace = assert_output(&directory, "run s.toml --trace full --set stops_at=100%", 0, &[]);
     let [old, first, second] =
         ["n2 runs old", "n1 runs new", "n2 runs new"].map(|it| times_of(&trace, it)[0]);
     assert!(old < 1.0 && first > 2.0 && second > first + 1.0, "{trace}");
     write("new", "new");
     assert_output(&directory, &storm(""), 0, &[]);
     assert_output(&directory, &storm("--previous ./old"), 3, &["upgrades n1"]);
+}
+
+/// The new version of `db` stops serving the old one of `api`, until that is upgraded too.
+#[test]
+#[ignore = "slow tier"]
+fn versions_must_work_together_while_an_upgrade_is_halfway() {
+    let listens_if_old = |port| {
+        format!(
+            "if test -e /v/old; then peer listen 0.0.0.0:{port}; else touch /v/old; sync; peer listen 0.0.0.0:80; fi"
+        )
+    };
+    for (new_port, settings, code, text) in [
+        (81, "stops_at=50%", 2, "the previous version still on n2"),
+        (81, "stops_at=100%", 0, "PASS"),
+        (80, "stops_at=50%", 0, "PASS"),
+    ] {
+        let api = format!(
+            "port=80; test -e /v/old && port={new_port}; touch /v/old; sync
+             while sleep 4; do if peer dial db:$port; then touch /tmp/up; else rm -f /tmp/up; fi; done"
+        );
+        let api_keys = "volumes: ['a:/v'], depends_on: [db], healthcheck: {test: test -e /tmp/up, interval: 5s}";
+        let services =
+            [("db", "volumes: ['d:/v']", &*listens_if_old(new_port)), ("api", api_keys, &*api)];
+        let directory = write_services("deploy_mixed", "volumes: {a: {}, d: {}}", &services);
+        let storm = format!(
+            "{STORM} --calm --final-fault none --seed 0 --previous db=images/test.tar \
+             --previous api=images/test.tar --set {settings}"
+        );
+        assert_storm(&directory, &storm, code, &[text]);
+    }
 }
 
 #[test]
@@ -233,8 +263,9 @@ fn an_upgrade_that_compose_would_give_up_on_fails() {
             ),
         ];
         let directory = write_services("deploy_stuck_upgrade", "volumes: {v: {}}", &services);
-        let storm =
-            format!("{STORM} --calm --final-fault none --seed 0 --previous images/test.tar");
+        let storm = format!(
+            "{STORM} --calm --final-fault none --seed 0 --previous images/test.tar --set stops_at=100%"
+        );
         assert_storm(&directory, &storm, code, &[text]);
     }
 }

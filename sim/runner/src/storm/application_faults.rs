@@ -11,6 +11,8 @@ use crate::default_faults::{CLIENT_START_DELAY, fault_during_load};
 const THIRD_PARTY_SHARE: &str = "20%";
 /// Longer than any rollout, which ends by itself.
 const ROLLOUT_MAX: &str = "1h";
+/// The clients run for this long after the final outage.
+const FINAL_OUTAGE_LEAD: Duration = Duration::from_millis(10);
 
 /// A rollout waits for each host for this long, and for what its stop and its health check may take.
 /// That outlasts any outage.
@@ -19,6 +21,23 @@ const ROLLOUT_STEP_MIN: Duration = Duration::from_secs(120);
 /// Aims a fault mostly at the user's own services.
 pub(super) fn at_own_services(fault: Table, application: &Application) -> Table {
     fault.set_some("third_party", application.has_third_party().then_some(THIRD_PARTY_SHARE))
+}
+
+/// Aims a fault at a service that others call.
+fn at_dependency(fault: Table, application: &Application) -> Table {
+    let groups = application.dependency_groups().into_iter().map(|group| format!("{{{group}}}|"));
+    fault.set("on", groups.collect::<String>() + "one").set("only_callees", true)
+}
+
+/// Ends the seeds that have no final fault with the crash of a dependency, so that nothing restarts a
+/// caller that it leaves stuck.
+pub(super) fn final_outage(application: &Application, load_end: Duration) -> Table {
+    at_dependency(Table::of_kind("crash"), application)
+        .set("when", load_end.saturating_sub(FINAL_OUTAGE_LEAD))
+        .set("lasts", "1s..10s")
+        .set("extends_load", true)
+        .set("replaces_final_fault", true)
+        .heading("Instead of the final fault, only a dependency restarts.")
 }
 
 /// The faults on the names of services.
@@ -56,13 +75,10 @@ pub(super) fn application_faults(
         application.has_lasting_files().then(|| rollout("recreate", "15%").set("on", "each")),
     );
     if application.host_count() > 1 {
-        let groups =
-            application.dependency_groups().into_iter().map(|group| format!("{{{group}}}|"));
-        let targets = groups.collect::<String>() + "one";
         // A later restart of its callers would undo what the outage has done to them.
         let late = (CLIENT_START_DELAY + load_end * 3) / 4..load_end;
         let of_dependency =
-            |kind, chance| long(kind, chance).set("on", &*targets).set("when", late.clone());
+            |kind, chance| at_dependency(long(kind, chance), application).set("when", late.clone());
         let in_call = |kind: &str, lasts: &str| {
             let fault =
                 Table::of_kind(kind).set("on", "there").set("lasts", lasts).set("chance", "25%");
@@ -111,7 +127,7 @@ fn rollout(change: &str, when: std::ops::Range<Duration>, restart_time_max: Dura
 }
 
 /// The rolling upgrade of `hosts`, in every seed. It begins in the middle of the load, so that each
-/// version writes and reads.
+/// version writes and reads. Half of the seeds stop it halfway, so that all checks meet mixed versions.
 pub(super) fn upgrade(
     hosts: &str,
     load_end: Duration,
@@ -126,6 +142,7 @@ pub(super) fn upgrade(
     )
     .set("on", hosts)
     .set("pause", pause..2 * pause)
+    .set("stops_at", "100%|1%..99%")
     .heading("The hosts start with their previous version.")
 }
 

@@ -91,13 +91,16 @@ impl Engine {
 
     /// The nodes that a fault with a random target leaves alone.
     pub(super) fn spared_nodes(&self, world: &World, plan_entry: usize) -> NodeSet {
+        let scope = &self.config.fault_scopes[plan_entry];
         let third_party = world.env.faults.third_party_nodes;
-        if third_party.is_empty() {
-            return third_party;
-        }
-        let (index, number) = self.config.fault_plan[plan_entry].0.origin();
-        let mut rng = world.env.rng_streams.stream("third party", index, number);
-        let hits_any = rng.chance(self.config.fault_scopes[plan_entry].third_party.0);
-        if hits_any { NodeSet::default() } else { third_party }
+        let spares_third_party = !third_party.is_empty() && {
+            let (index, number) = self.config.fault_plan[plan_entry].0.origin();
+            !world.env.rng_streams.stream("third party", index, number).chance(scope.third_party.0)
+        };
+        let is_spared = |node: &usize| {
+            spares_third_party && third_party.contains(*node)
+                || scope.only_callees && !world.network.was_called_by_node(*node)
+        };
+        world.env.hosts.node_indices().filter(is_spared).collect()
     }
 }

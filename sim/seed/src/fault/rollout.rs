@@ -40,6 +40,11 @@ impl FaultControl<'_> {
         self.world.run_status.untested_reasons.push(why.into());
     }
 
+    /// Records that an upgrade has left these hosts at their previous version on purpose.
+    pub fn note_mixed_versions(&mut self, hosts: &[usize]) {
+        self.world.run_status.hosts_left_behind.extend(hosts);
+    }
+
     pub fn is_fault_free(&self, host: usize) -> bool {
         self.world.supervisor.is_fault_free(host)
     }

@@ -35,7 +35,15 @@ pub(super) fn plan_faults(
 ) -> Result<(Vec<FaultPlanEntry>, usize), String> {
     let entries = &details.faults;
     let Some(plan) = &options.plan else {
-        let mut drawn = draw_faults(entries, &scenario.swarm, streams);
+        let has_final_fault = draws_final_fault(details, options.seed);
+        let draw = |streams: &RandomStreams| {
+            let mut drawn = draw_faults(entries, &scenario.swarm, streams);
+            let is_replacement =
+                |it: &DrawnFault| entries[it.origin.0 as usize].scope.replaces_final_fault;
+            drawn.retain(|it| !(has_final_fault && is_replacement(it)));
+            drawn
+        };
+        let mut drawn = draw(streams);
         drawn.extend(details.keys.top_level.aim.draw(
             registry,
             &details.aimable_entries(scenario.cluster.hosts),
@@ -45,7 +53,7 @@ pub(super) fn plan_faults(
         )?);
         let first_branch_entry = drawn.len();
         if let Some(branch) = options.branch {
-            drawn.extend(draw_faults(entries, &scenario.swarm, &streams.branch(branch.number)));
+            drawn.extend(draw(&streams.branch(branch.number)));
         }
         return Ok((drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry));
     };
@@ -220,11 +228,14 @@ pub fn final_fault_of(scenario: &Scenario, seed: u64) -> FinalFault {
     sample_final_fault(scenario, &scenario.details(), seed)
 }
 
-fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> FinalFault {
+fn draws_final_fault(details: &Details, seed: u64) -> bool {
     let chance = details.keys.check.final_fault_chance;
-    let has_fault = RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0);
+    RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0)
+}
+
+fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> FinalFault {
     let fault = details.final_fault.unwrap_or_else(|| scenario.settings_for_checks().final_fault);
-    if has_fault { fault } else { FinalFault::None }
+    if draws_final_fault(details, seed) { fault } else { FinalFault::None }
 }
 
 /// For how long this seed soaks, if the scenario watches the service's health.

@@ -84,6 +84,7 @@ pub(super) fn build_outcome(
     if class.is_some() {
         evidence.first_failure = first_failure::find(&world, &history, &violations, &evidence);
         evidence.notes.extend(third_party::blame(&world, &violations, &evidence));
+        evidence.notes.extend(mixed_versions_hint(&world));
     }
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
@@ -357,4 +358,16 @@ fn evaluate_symptoms(
         Ok(SymptomResult { symptom: text.clone(), value, holds })
     };
     shows.symptoms.iter().map(evaluate).collect()
+}
+
+/// Says that a failure came after an upgrade had stopped halfway.
+fn mixed_versions_hint(world: &crate::world::World) -> Option<RunNote> {
+    let left_behind = world.run_status.hosts_left_behind.iter();
+    let names: Vec<_> = left_behind.map(|host| world.env.hosts[*host].name()).collect();
+    let text = format!(
+        "the upgrade had stopped halfway, with the previous version still on {}; if the versions need \
+         not work together, `--set stops_at=100%` completes every upgrade",
+        names.join(" ")
+    );
+    (!names.is_empty()).then(|| RunNote::new(NoteKind::Hint, world.now(), "", text))
 }

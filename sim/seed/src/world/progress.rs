@@ -10,6 +10,8 @@ use crate::event::PhaseTimes;
 pub(crate) struct RunStatus {
     /// What the faults have left untested.
     pub untested_reasons: Vec<String>,
+    /// The hosts that an upgrade has stopped short of.
+    pub hosts_left_behind: Vec<usize>,
     /// Whether a workload has had no success, which the faults may explain.
     pub has_starved_workload: bool,
     phase_times: PhaseTimes,

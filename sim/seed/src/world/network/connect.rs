@@ -69,6 +69,10 @@ impl Network {
         self.contacted_by_clients.contains(&host)
     }
 
+    pub fn was_called_by_node(&self, host: usize) -> bool {
+        self.called_by_nodes.contains(&host)
+    }
+
     pub fn listen(&mut self, env: &Env, host: usize, addr: &Addr) -> Result<OpOutput> {
         let (at, port) = resolve_addr(env, addr)?;
         if at != host {
@@ -150,6 +154,8 @@ impl Network {
         };
         if !env.hosts.is_node(host) {
             self.contacted_by_clients.insert(to_host);
+        } else if to_host != host {
+            self.called_by_nodes.insert(to_host);
         }
         let connect_ticket = env.scheduler.open_request(host, WaitReason::Connect);
         let deadline = env.now().saturating_add(nanos(timeout));

@@ -82,6 +82,8 @@ pub(crate) struct Network {
     buffered_bytes: u64,
     /// The hosts to which a client has sent a SYN or a datagram.
     contacted_by_clients: BTreeSet<usize>,
+    /// The hosts to which another node has tried to connect.
+    called_by_nodes: BTreeSet<usize>,
     /// The links that were cut or healed since the executor last updated madsim.
     repartitioned_links: BTreeSet<HostPair>,
 }
