@@ -92,7 +92,7 @@ impl OpenFile {
                 self.offset.update(|offset| offset.saturating_sub(data.len() as u64))
             }
             FileKind::Pipe(pipe) if !data.is_empty() => pipe.put_back(data),
-            FileKind::Socket(socket) => socket.put_back(data, MessageFlags::empty()),
+            FileKind::Socket(socket) => socket.put_back(data, &[], MessageFlags::empty()),
             _ => {}
         }
     }

@@ -129,6 +129,10 @@ impl Socket {
         self.kind == SocketType::SOCK_DGRAM
     }
 
+    pub fn is_tcp_stream(&self) -> bool {
+        !self.is_unix() && !self.is_datagram()
+    }
+
     pub fn is_unix(&self) -> bool {
         self.domain == Domain::AF_UNIX
     }
@@ -253,11 +257,11 @@ impl Socket {
 
     /// Undoes a `receive` whose buffer was not writable. Linux keeps the bytes of a stream, but drops
     /// a datagram.
-    pub fn put_back(&self, data: &[u8], flags: MessageFlags) {
+    pub fn put_back(&self, data: &[u8], files: &[Rc<OpenFile>], flags: MessageFlags) {
         if let State::Connected(stream) = self.state()
             && !flags.intersects(MessageFlags::MSG_PEEK | MessageFlags::MSG_ERRQUEUE)
         {
-            stream.put_back(data);
+            stream.put_back(data, files);
         }
     }
 

@@ -219,11 +219,11 @@ impl Stream {
     }
 
     /// Undoes the read of `data`, unless it was a message.
-    pub fn put_back(&self, data: &[u8]) {
+    pub fn put_back(&self, data: &[u8], files: &[Rc<OpenFile>]) {
         if !self.keeps_boundaries && !data.is_empty() {
             self.unread_bytes.update(|unread| unread + data.len());
             let data = Bytes::copy_from_slice(data);
-            let segment = Segment { data, files: Vec::new(), cause: causes::current() };
+            let segment = Segment { data, files: files.to_vec(), cause: causes::current() };
             self.received.borrow_mut().push_front(segment);
         }
     }

@@ -47,9 +47,24 @@ pub async fn recvfrom(
     let (socket, blocking) = lookup(ctx, sockfd)?;
     let buffer = ctx.memory().buffer(buf.0, len);
     let incoming = socket.receive(ctx, buffer.capacity(), flags, blocking).await?;
-    ctx.scatter(&buffer, &incoming.data).inspect_err(|_| socket.put_back(&incoming.data, flags))?;
+    deliver(ctx, &socket, &buffer, &incoming, flags)?;
     src_addr.write(ctx, addrlen, &sender(&socket, &incoming))?;
     Ok(received_len(&incoming, flags))
+}
+
+/// Copies what was received to the program, unless TCP is to discard it. Source: tcp(7).
+fn deliver(
+    ctx: &Context,
+    socket: &Socket,
+    buffers: &crate::tracer::Buffers,
+    incoming: &Incoming,
+    flags: MessageFlags,
+) -> SysResult {
+    if !(flags.contains(MessageFlags::MSG_TRUNC) && socket.is_tcp_stream()) {
+        ctx.scatter(buffers, &incoming.data)
+            .inspect_err(|_| socket.put_back(&incoming.data, &incoming.files, flags))?;
+    }
+    Ok(())
 }
 
 /// The sender's `sockaddr`. It is empty for a stream.
@@ -128,8 +143,7 @@ pub async fn recvmsg(
     let header = memory.read(msg.0)?;
     let buffers = memory.buffers(Ptr::new(header.msg_iov as u64), header.msg_iovlen)?;
     let mut incoming = socket.receive(ctx, buffers.capacity(), flags, blocking).await?;
-    ctx.scatter(&buffers, &incoming.data)
-        .inspect_err(|_| socket.put_back(&incoming.data, flags))?;
+    deliver(ctx, &socket, &buffers, &incoming, flags)?;
     OutSockaddr(header.msg_name as u64).write(
         ctx,
         field!(msg.0, msghdr.msg_namelen),

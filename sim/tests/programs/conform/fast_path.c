@@ -88,8 +88,6 @@ static void exchange(int fds[2], int epoll) {
     wait_for_bytes(fds[0], len);
     assert(call(SYS_read, fds[0], received, -1, 0) == -EFAULT);
     assert(call(SYS_read, fds[0], received, 1L << 48, 0) == -EFAULT);
-    // The data stays in the socket.
-    assert(call(rand() % 2 ? SYS_read : SYS_recvfrom, fds[0], (void *)8, len, 0) == -EFAULT);
     assert(call(SYS_recvfrom, fds[0], received, 1, MSG_PEEK) == 1);
     assert(call(SYS_epoll_wait, epoll, &event, 1, 0) == 1);
     for (int done = 0; done < len;) {
@@ -119,6 +117,10 @@ static void ask(struct sockaddr_in address) {
     char byte = 'x';
     fcntl(fd, F_SETFL, 0);
     assert(call(SYS_write, fd, &byte, 1, 0) == 1 && call(SYS_read, fd, &byte, 1, 0) == 1);
+    // A bad buffer leaves the data in the socket, and MSG_TRUNC discards it without a buffer.
+    assert(call(SYS_write, fd, &byte, 1, 0) == 1 && call(SYS_read, fd, (void *)8, 1, 0) == -EFAULT);
+    assert(call(SYS_recvfrom, fd, (void *)8, 1, MSG_DONTWAIT) == -EFAULT);
+    assert(call(SYS_recvfrom, fd, NULL, 9, MSG_DONTWAIT | MSG_TRUNC) == 1);
     assert(shutdown(fd, SHUT_WR) == 0 && call(SYS_sendto, fd, &byte, 1, MSG_NOSIGNAL) == -EPIPE);
     assert(call(SYS_read, fd, &byte, 1, 0) == 0);
     assert(close(fd) == 0 && call(SYS_read, fd, &byte, 1, 0) == -EBADF);
