@@ -42,6 +42,8 @@ pub(crate) enum ServiceRequest<'a> {
     Delete {
         key: &'a str,
     },
+    /// Looks like a delete, but is no command of the protocol.
+    Unknown,
     /// A command that only Redis has, and that responds like a put.
     RedisWrite(&'a [&'a str]),
 }
@@ -51,7 +53,7 @@ host::settings! {
     pub enum WireProtocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
-/// A server that does not know deletes may reply 200, 404 or `+OK`, but none of these.
+/// The replies that say that a key is gone. A server without deletes may well reply 200, 404 or `+OK`.
 const DELETE_CONFIRMATIONS: [&[u8]; 4] = [b":1\r\n", b"DELETED", b"HTTP/1.1 204", b"HTTP/1.0 204"];
 
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
@@ -68,6 +70,7 @@ impl WireProtocol {
                 }
                 ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
                 ServiceRequest::Delete { key } => format!("delete {key}\r\n").into(),
+                ServiceRequest::Unknown => b"purge unused\r\n".into(),
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
             WireProtocol::Http => match request {
@@ -82,6 +85,10 @@ impl WireProtocol {
                 }
                 ServiceRequest::Delete { key } => {
                     format!("DELETE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
+                }
+                // Some parsers reject a method that they do not know, before the handler sees it.
+                ServiceRequest::Unknown => {
+                    b"PURGE /unused HTTP/1.1\r\nHost: service\r\n\r\n".into()
                 }
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
@@ -118,6 +125,7 @@ fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
         ServiceRequest::Put { key, value } => vec!["SET", key, value],
         ServiceRequest::Get { key } => vec!["GET", key],
         ServiceRequest::Delete { key } => vec!["DEL", key],
+        ServiceRequest::Unknown => vec!["PURGE", "unused"],
         ServiceRequest::RedisWrite(words) => words.to_vec(),
     };
     let frame =
@@ -241,7 +249,7 @@ pub(crate) struct ServiceConnection {
     problem: Option<ServerProblem>,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
-    /// Whether the last response is one that only a server with deletes gives to a delete.
+    /// Whether the last response says that a key is gone.
     pub(crate) has_confirmed_delete: bool,
 }
 

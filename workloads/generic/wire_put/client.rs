@@ -194,15 +194,15 @@ impl WireClient {
     ) -> SendOutcome {
         let pending = self.recorder.record_invocation(id, recorded);
         let outcome = self.send(request).await;
+        let is_doubted = self.doubts_deletes
+            && matches!(request, ServiceRequest::Delete { .. })
+            && !self.is_delete_confirmed().await;
         // A server that has met a full disk in the middle of a write seldom says that it is in doubt.
         let follows_disk_error = || {
             self.doubts_disk_errors
                 && outcome.has_response()
                 && self.client.has_recent_injected_error()
         };
-        let is_doubted = self.doubts_deletes
-            && matches!(request, ServiceRequest::Delete { .. })
-            && !self.has_confirmed_delete;
         let kind = match outcome {
             SendOutcome::Response(ServiceResponse::Done) if is_doubted => JepsenEventType::Info,
             SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
@@ -211,6 +211,14 @@ impl WireClient {
         };
         self.recorder.record_completion(pending, kind, Datum::Absent);
         outcome
+    }
+
+    /// Whether the reply to the last delete says that the key is gone, and is not that of a handler for
+    /// any request.
+    async fn is_delete_confirmed(&mut self) -> bool {
+        self.has_confirmed_delete
+            && self.send(ServiceRequest::Unknown).await.has_response()
+            && !self.has_confirmed_delete
     }
 
     pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {

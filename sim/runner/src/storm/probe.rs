@@ -146,6 +146,7 @@ fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String>
 
 fn has_lost_write(run: &OutcomeWithEvidence) -> bool {
     run.evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")
+        && crash_note(run).is_none()
 }
 
 fn crash_note(run: &OutcomeWithEvidence) -> Option<&String> {
@@ -170,7 +171,7 @@ pub(super) fn probe_server(
         // A later probe is a simpler one. An unknown command, or more connections than the user has
         // asked for, may be beyond what the server was meant to survive.
         let ServerAbilities { create_with, in_flight, .. } = probe.abilities;
-        let is_ordinary = create_with.is_none() && in_flight.is_none();
+        let is_ordinary = create_with.is_none() && in_flight.is_none() && !probe.doubts_deletes;
         if run.outcome.verdict == Verdict::Fail && crash_note(&run).is_some() && is_ordinary {
             crash_settings = Some(probe.settings());
         }

@@ -155,6 +155,7 @@ static void serve(int fd) {
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
     if (has("confirmed_delete_is_ignored") && request[0] == 'D') return reply(fd, 204, "", 0);
+    if (has("bodyless_request_gets_204") && length == 0) return reply(fd, 204, "", 0);
     if (has("unknown_method_gets_200") && request[0] == 'D') return reply(fd, 200, "", 0);
     if (has("any_method_is_a_put") && request[0] == 'D') {
         header.length = 0;
