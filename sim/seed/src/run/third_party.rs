@@ -17,6 +17,11 @@ pub(super) fn blame(
         .or(evidence.death.as_ref().map(|death| &death.host))
         .or(stuck)?;
     let host = env.hosts.index_of(name).filter(|it| env.faults.third_party_nodes.contains(*it))?;
+    // One that runs may only be waiting for another service, as a proxy does.
+    let has_died = evidence.death.as_ref().is_some_and(|death| death.host == *name)
+        || !env.hosts[host].has_process()
+        || world.supervisor.crash_loops(world.now()).any(|(it, _)| it == host);
+    has_died.then_some(())?;
     // Without a fault, nothing spares it.
     env.faults.periods.first_began_at()?;
     let (group, _) = env.scenario_names.groups.iter().find(|(_, hosts)| hosts.contains(name))?;
