@@ -203,7 +203,7 @@ fn versions_must_work_together_while_an_upgrade_is_halfway() {
     for (new_port, settings, code, text) in [
         (81, "stops_at=50%", 2, "the previous version still on n2"),
         (81, "stops_at=100%", 0, "PASS"),
-        (80, "stops_at=50%", 0, "PASS"),
+        (80, "stops_at=50%", 0, "the new version on the last hosts"),
     ] {
         let api = format!(
             "port=80; test -e /v/old && port={new_port}; touch /v/old; sync

@@ -91,9 +91,8 @@ fn a_held_or_paused_server_may_still_exit_because_of_a_failed_fsync() {
 }
 
 #[test]
-fn the_stall_of_another_thread_does_not_let_a_late_exit_pass() {
-    for (pause, code, text) in [("0.5", 0, "PASS"), ("3", 6, "exited long after an injected error")]
-    {
+fn a_late_exit_that_only_the_stall_of_another_thread_excuses_gets_a_warning() {
+    for (pause, is_late) in [("0.5", false), ("3", true)] {
         let body = format!(
             "duration = '8s'
             fault = [
@@ -104,7 +103,8 @@ fn the_stall_of_another_thread_does_not_let_a_late_exit_pass() {
             cluster.hosts = 1
             cluster.program = \"sh -c 'tail -f /dev/null & sleep 1.5; echo > f; sync f || {{ sleep {pause}; exit 1; }}; sleep 99'\""
         );
-        assert_output(&write_cluster("late_exit", &body), "run s.toml", code, &[text]);
+        let report = assert_output(&write_cluster("late_exit", &body), "run s.toml", 0, &[]);
+        assert_eq!(report.contains("an exit long after"), is_late, "{report}");
     }
 }
 

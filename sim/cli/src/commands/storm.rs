@@ -96,8 +96,8 @@ pub struct StormArgs {
     #[arg(long, value_name = "SERVICE=COUNT", value_parser = parse_scale, requires = "compose")]
     pub scale: Vec<(String, u32)>,
     /// Test a rolling upgrade: the hosts start with this version, and are upgraded one by one under the
-    /// load. Give the previous command, or only its program. With --compose, give IMAGE or
-    /// SERVICE=IMAGE (repeatable).
+    /// load. Half of the seeds stop halfway, with mixed versions. Give the previous command, or only its
+    /// program. With --compose, give IMAGE or SERVICE=IMAGE (repeatable).
     #[arg(long, value_name = "VERSION")]
     pub previous: Vec<String>,
     /// The number of hosts that run the command.

@@ -84,8 +84,9 @@ pub(super) fn build_outcome(
     if class.is_some() {
         evidence.first_failure = first_failure::find(&world, &history, &violations, &evidence);
         evidence.notes.extend(third_party::blame(&world, &violations, &evidence));
-        evidence.notes.extend(mixed_versions_hint(&world));
     }
+    evidence.notes.extend(mixed_versions_note(&world, class.is_some()));
+    evidence.notes.extend(world.run_status.warnings.iter().cloned());
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
     } else if evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == "lost_write")
@@ -360,14 +361,20 @@ fn evaluate_symptoms(
     shows.symptoms.iter().map(evaluate).collect()
 }
 
-/// Says that a failure came after an upgrade had stopped halfway.
-fn mixed_versions_hint(world: &crate::world::World) -> Option<RunNote> {
+/// Says that an upgrade has stopped halfway.
+fn mixed_versions_note(world: &crate::world::World, has_failed: bool) -> Option<RunNote> {
     let left_behind = world.run_status.hosts_left_behind.iter();
-    let names: Vec<_> = left_behind.map(|host| world.env.hosts[*host].name()).collect();
-    let text = format!(
-        "the upgrade had stopped halfway, with the previous version still on {}; if the versions need \
-         not work together, `--set stops_at=100%` completes every upgrade",
-        names.join(" ")
-    );
-    (!names.is_empty()).then(|| RunNote::new(NoteKind::Hint, world.now(), "", text))
+    let names = left_behind.map(|host| world.env.hosts[*host].name()).collect::<Vec<_>>().join(" ");
+    let (kind, text) = if has_failed {
+        let text = format!(
+            "the upgrade had stopped halfway, with the previous version still on {names}; if the \
+             versions need not work together, `--set stops_at=100%` completes every upgrade"
+        );
+        (NoteKind::Hint, text)
+    } else {
+        let text = "the new version on the last hosts, in a seed whose upgrade stops halfway \
+                    (`--set stops_at=100%` completes every upgrade)";
+        (NoteKind::Unchecked, text.into())
+    };
+    (!names.is_empty()).then(|| RunNote::new(kind, world.now(), "", text))
 }

@@ -20,6 +20,7 @@ use super::supervisor::ExitAction;
 use super::{DiskImage, MadsimApi, PowerLossSpec};
 use crate::Time;
 use crate::event::KernelEvent;
+use crate::evidence::{NoteKind, RunNote};
 use crate::model::files::Survivor;
 use crate::model::memory::AllocError;
 
@@ -271,17 +272,16 @@ impl World {
                 NodeFailureCause::Unexplained
             };
         // The exit did not need the stalled thread. It is unrelated to the error, or else the program has
-        // given up waiting for that thread, and nothing tells which.
+        // given up waiting for that thread, which a correct one may do.
         if error.is_some()
             && stopped_by.is_none()
             && state.is_error_recent_only_by_stall(self.now())
             && self.cpus.program_holds(host).has_stalled_thread()
         {
-            self.run_status.untested_reasons.push(format!(
-                "{} exited long after an injected error, while a thread was stalled, so the error may or \
-                 may not excuse that; test the two faults separately",
-                state.name()
-            ));
+            let text = "an exit long after an injected error was excused because a thread was stalled, \
+                        but it may have another cause; test the two faults separately";
+            let warning = RunNote::new(NoteKind::Warning, self.now(), state.name(), text);
+            self.run_status.warnings.push(warning);
         }
         self.kill_live_process(host);
         let is_due_to_fault = stopped_by.is_some()

@@ -4,12 +4,15 @@ use std::collections::BTreeSet;
 
 use crate::Time;
 use crate::event::PhaseTimes;
+use crate::evidence::RunNote;
 
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
 pub(crate) struct RunStatus {
     /// What the faults have left untested.
     pub untested_reasons: Vec<String>,
+    /// What makes the verdict less certain.
+    pub warnings: Vec<RunNote>,
     /// The hosts that an upgrade has stopped short of.
     pub hosts_left_behind: Vec<usize>,
     /// Whether a workload has had no success, which the faults may explain.
