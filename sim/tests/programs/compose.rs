@@ -225,6 +225,10 @@ fn worker_that_never_reconnects_fails_in_some_seed() {
     for phrase in ["acknowledged writes lost", "a worker that is stuck", "in clock_nanosleep()"] {
         assert!(report.contains(phrase), "`{phrase}` is not in: {report}");
     }
+    // The last fault hits the queue, although the file does not say that the worker depends on it.
+    run(seed, "--save s.toml");
+    let rerun = format!("run s.toml --seed {seed} --trace short");
+    super::clusters::assert_output(&directory, &rerun, 1, &["n1/queue end of the load"]);
     assert!(run(seed, "--set check.final_fault_chance=100%").status.success());
     write_worker("");
     assert!(run(seed, "").status.success());

@@ -11,8 +11,6 @@ use crate::default_faults::{CLIENT_START_DELAY, fault_during_load};
 const THIRD_PARTY_SHARE: &str = "20%";
 /// Longer than any rollout, which ends by itself.
 const ROLLOUT_MAX: &str = "1h";
-/// The clients run for this long after the final outage.
-const FINAL_OUTAGE_LEAD: Duration = Duration::from_millis(10);
 
 /// A rollout waits for each host for this long, and for what its stop and its health check may take.
 /// That outlasts any outage.
@@ -33,7 +31,7 @@ fn at_dependency(fault: Table, application: &Application) -> Table {
 /// caller that it leaves stuck.
 pub(super) fn final_outage(application: &Application, load_end: Duration) -> Table {
     at_dependency(Table::of_kind("crash"), application)
-        .set("when", load_end.saturating_sub(FINAL_OUTAGE_LEAD))
+        .set("when", load_end)
         .set("lasts", "1s..10s")
         .set("extends_load", true)
         .set("replaces_final_fault", true)

@@ -46,7 +46,18 @@ impl Engine {
         }
         let entries = self.armed_plan_entries.clone();
         for plan_entry in entries.filter(|it| self.phase_of(*it) == FaultPhase::Load) {
-            self.arm(world, history, plan_entry, now);
+            if !self.config.fault_scopes[plan_entry].replaces_final_fault {
+                self.arm(world, history, plan_entry, now);
+            }
+        }
+    }
+
+    /// Fires the faults that wait for the end of the load, which other faults keep moving.
+    pub(super) fn fire_last_faults(&mut self, now: Time) {
+        for plan_entry in self.armed_plan_entries.clone() {
+            if self.config.fault_scopes[plan_entry].replaces_final_fault {
+                self.fire_fault(now, plan_entry, None);
+            }
         }
     }
 
@@ -97,9 +108,10 @@ impl Engine {
             let (index, number) = self.config.fault_plan[plan_entry].0.origin();
             !world.env.rng_streams.stream("third party", index, number).chance(scope.third_party.0)
         };
+        let is_callee = |node| world.network.was_called_by_node(node);
+        let spares_callers = scope.only_callees && world.env.hosts.node_indices().any(is_callee);
         let is_spared = |node: &usize| {
-            spares_third_party && third_party.contains(*node)
-                || scope.only_callees && !world.network.was_called_by_node(*node)
+            spares_third_party && third_party.contains(*node) || spares_callers && !is_callee(*node)
         };
         world.env.hosts.node_indices().filter(is_spared).collect()
     }

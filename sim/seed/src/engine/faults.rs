@@ -31,6 +31,11 @@ impl Engine {
         let mut world = shared.world();
         let history = shared.history();
         self.add_firing_plan_entries(&world, plan_entry);
+        // The load reaches its end again after such a fault.
+        let is_last = self.config.fault_scopes[plan_entry].replaces_final_fault;
+        if is_last && self.report.fired_faults.iter().any(|(it, _)| *it == plan_entry) {
+            return;
+        }
         let is_paused = at < self.faults_paused_until;
         let spared = self.spared_nodes(&world, plan_entry);
         let leader = current_leader(&world, &history);
@@ -56,7 +61,8 @@ impl Engine {
                 let all = &control.world.env.hosts;
                 let recorded = fired.hosts.iter().filter_map(|name| all.index_of(name));
                 let hosts: Vec<usize> = recorded.map(|host| self.node_mapping.get(host)).collect();
-                let at = if timing.is_some() || placement.is_some() { at } else { fired.at };
+                let at =
+                    if timing.is_some() || placement.is_some() || is_last { at } else { fired.at };
                 let mut fired = FiredFault { survivors: Vec::new(), at, ..fired.clone() };
                 if placement.is_some() {
                     fired.hosts = hosts.iter().map(|host| control.host_name(*host)).collect();
@@ -69,6 +75,7 @@ impl Engine {
                 let is_random = self.config.entries_with_alternatives.contains(&sampled.origin.0);
                 hosts.retain(|host| !is_random || !control.world.supervisor.is_fault_free(*host));
                 let trigger = match (&sampled.timing, event_host) {
+                    _ if is_last => "end of the load".into(),
                     (
                         Timing::Triggered {
                             source: TriggerSource::Site { site, .. }, after, ..

@@ -60,7 +60,12 @@ impl Engine {
             }
             RunPhase::Load { .. } if clients_left > 0 && self.load_extension.is_active() => {}
             RunPhase::Load { deadline } if clients_left == 0 || is_cut_short || now >= deadline => {
-                self.heal_all_faults(now)
+                if clients_left > 0 && !is_cut_short {
+                    self.fire_last_faults(now);
+                }
+                if clients_left == 0 || !self.load_extension.is_active() {
+                    self.heal_all_faults(now)
+                }
             }
             RunPhase::Recovery { deadline } if clients_left == 0 || now >= deadline => {
                 if clients_left > 0 && self.config.soak_ns > 0 {

@@ -50,10 +50,11 @@ host::settings! {
         extends_load: bool = "off";
         /// The share of its firings in which `one`, `each` and `there` may select a `third_party` host.
         third_party: Ratio = "100%";
-        /// Whether `one` and `each` select only hosts to which another node has connected.
+        /// Whether `one`, `each` and `there` select only hosts to which another node has connected, if
+        /// there are any.
         only_callees: bool = "off";
-        /// Whether it fires only in the seeds that `check.final_fault_chance` leaves without a final
-        /// fault.
+        /// Whether it fires when the load phase would end, whatever its `when`, and only in the seeds
+        /// that `check.final_fault_chance` leaves without a final fault. Add `extends_load`.
         replaces_final_fault: bool = "off";
     }
 
