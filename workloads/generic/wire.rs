@@ -43,7 +43,9 @@ pub(crate) enum ServiceRequest<'a> {
         key: &'a str,
     },
     /// Looks like a delete, but is no command of the protocol.
-    Unknown,
+    Unknown {
+        key: &'a str,
+    },
     /// A command that only Redis has, and that responds like a put.
     RedisWrite(&'a [&'a str]),
 }
@@ -53,8 +55,9 @@ host::settings! {
     pub enum WireProtocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
-/// The replies that say that a key is gone. A server without deletes may well reply 200, 404 or `+OK`.
-const DELETE_CONFIRMATIONS: [&[u8]; 4] = [b":1\r\n", b"DELETED", b"HTTP/1.1 204", b"HTTP/1.0 204"];
+/// The replies that count as the success of a delete, but do not say that the key is gone now.
+const VAGUE_REPLIES: [&[u8]; 4] =
+    [b"HTTP/1.1 404", b"HTTP/1.0 404", b"HTTP/1.1 202", b"HTTP/1.0 202"];
 
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
 type DecodeResult = Result<Option<(ServiceResponse, usize)>, String>;
@@ -70,7 +73,7 @@ impl WireProtocol {
                 }
                 ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
                 ServiceRequest::Delete { key } => format!("delete {key}\r\n").into(),
-                ServiceRequest::Unknown => b"purge unused\r\n".into(),
+                ServiceRequest::Unknown { key } => format!("purge {key}\r\n").into(),
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
             WireProtocol::Http => match request {
@@ -87,8 +90,8 @@ impl WireProtocol {
                     format!("DELETE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
                 // Some parsers reject a method that they do not know, before the handler sees it.
-                ServiceRequest::Unknown => {
-                    b"PURGE /unused HTTP/1.1\r\nHost: service\r\n\r\n".into()
+                ServiceRequest::Unknown { key } => {
+                    format!("PURGE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
@@ -125,7 +128,7 @@ fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
         ServiceRequest::Put { key, value } => vec!["SET", key, value],
         ServiceRequest::Get { key } => vec!["GET", key],
         ServiceRequest::Delete { key } => vec!["DEL", key],
-        ServiceRequest::Unknown => vec!["PURGE", "unused"],
+        ServiceRequest::Unknown { key } => vec!["PURGE", key],
         ServiceRequest::RedisWrite(words) => words.to_vec(),
     };
     let frame =
@@ -249,8 +252,8 @@ pub(crate) struct ServiceConnection {
     problem: Option<ServerProblem>,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
-    /// Whether the last response says that a key is gone.
-    pub(crate) has_confirmed_delete: bool,
+    /// Whether the last response was one of `VAGUE_REPLIES`.
+    pub(crate) was_reply_vague: bool,
 }
 
 impl ServiceConnection {
@@ -274,7 +277,7 @@ impl ServiceConnection {
             monitor: ReplyMonitor::default(),
             problem: None,
             is_closed: false,
-            has_confirmed_delete: false,
+            was_reply_vague: false,
         })
     }
 
@@ -321,8 +324,8 @@ impl ServiceConnection {
             if let Some((response, len)) =
                 self.protocol.decode(&self.read_buffer, is_get, closed)?
             {
-                self.has_confirmed_delete =
-                    DELETE_CONFIRMATIONS.iter().any(|it| self.read_buffer.starts_with(it));
+                self.was_reply_vague =
+                    VAGUE_REPLIES.iter().any(|it| self.read_buffer.starts_with(it));
                 self.is_closed =
                     closed || self.protocol.closes_after_response(&self.read_buffer.split_to(len));
                 return Ok(match response {

@@ -238,7 +238,7 @@ fn delete_that_a_server_confirms_must_take_effect() {
     let options = "--calm --duration 1s --seed 0 --set value_size=0B";
     storm(&dir, options, "confirmed_delete_is_ignored")
         .assert_exit_and_phrases(1, &["failed in a probe", "acknowledged writes lost"]);
-    for server in ["unknown_method_gets_200", "bodyless_request_gets_204", "any_method_is_a_put"] {
+    for server in ["unknown_method_gets_200", "delete_has_no_route", "any_method_is_a_put"] {
         storm(&dir, options, server).assert_exit_and_phrases(0, &["left out: deletes"]);
     }
 }

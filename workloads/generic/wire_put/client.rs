@@ -104,7 +104,7 @@ pub(super) struct WireClient {
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
     doubts_deletes: bool,
-    has_confirmed_delete: bool,
+    was_reply_vague: bool,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -131,7 +131,7 @@ impl WireClient {
             number: 0,
             doubts_disk_errors: params.swarm,
             doubts_deletes: params.doubts_deletes,
-            has_confirmed_delete: false,
+            was_reply_vague: false,
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -194,9 +194,12 @@ impl WireClient {
     ) -> SendOutcome {
         let pending = self.recorder.record_invocation(id, recorded);
         let outcome = self.send(request).await;
-        let is_doubted = self.doubts_deletes
-            && matches!(request, ServiceRequest::Delete { .. })
-            && !self.is_delete_confirmed().await;
+        let is_doubted = match request {
+            ServiceRequest::Delete { key } if self.doubts_deletes => {
+                !self.is_delete_confirmed(key).await
+            }
+            _ => false,
+        };
         // A server that has met a full disk in the middle of a write seldom says that it is in doubt.
         let follows_disk_error = || {
             self.doubts_disk_errors
@@ -215,10 +218,11 @@ impl WireClient {
 
     /// Whether the reply to the last delete says that the key is gone, and is not that of a handler for
     /// any request.
-    async fn is_delete_confirmed(&mut self) -> bool {
-        self.has_confirmed_delete
-            && self.send(ServiceRequest::Unknown).await.has_response()
-            && !self.has_confirmed_delete
+    async fn is_delete_confirmed(&mut self, key: &str) -> bool {
+        !self.was_reply_vague && {
+            let control = self.send(ServiceRequest::Unknown { key }).await;
+            control.has_response() && !control.is_success()
+        }
     }
 
     pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {
@@ -281,7 +285,7 @@ impl WireClient {
         let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
         let is_served =
             matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
-        self.has_confirmed_delete = stream.has_confirmed_delete;
+        self.was_reply_vague = stream.was_reply_vague;
         self.problem = stream.take_problem().filter(|_| !is_served);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {

@@ -266,8 +266,8 @@ fn find_abilities(
     let tolerated = unsuccessful_count(&plain.outcome);
     if tries_deletes {
         let result = run(probe.with(true, 0))?;
-        // A server without deletes may seem to acknowledge one. It has a bug if it confirms that the key
-        // is gone, and then serves it again.
+        // A server without deletes may seem to acknowledge one. It has a bug if it tells a delete
+        // from an unknown command, and then serves the key again.
         let doubting = Probe { doubts_deletes: true, ..probe.with(true, 0) };
         if has_lost_write(&result) && has_lost_write(&run(doubting)?) {
             report.failing_settings = Some(doubting.settings());

@@ -154,9 +154,9 @@ static void serve(int fd) {
         return reply(fd, 200, old->value, old->header.length);
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
-    if (has("confirmed_delete_is_ignored") && request[0] == 'D') return reply(fd, 204, "", 0);
-    if (has("bodyless_request_gets_204") && length == 0) return reply(fd, 204, "", 0);
-    if (has("unknown_method_gets_200") && request[0] == 'D') return reply(fd, 200, "", 0);
+    if (has("confirmed_delete_is_ignored") && length == 0) return reply(fd, request[0] == 'D' ? 200 : 405, "", 0);
+    if (has("delete_has_no_route") && length == 0) return reply(fd, request[0] == 'D' ? 404 : 405, "", 0);
+    if (has("unknown_method_gets_200") && length == 0) return reply(fd, 200, "", 0);
     if (has("any_method_is_a_put") && request[0] == 'D') {
         header.length = 0;
         header.checksum = checksum(&header, body);
