@@ -27,7 +27,7 @@ use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
 use application_faults::{
-    application_faults, at_own_services, final_outage, name_faults, upgrade, upgrade_faults,
+    application_faults, at_own_services, final_outages, name_faults, upgrade, upgrade_faults,
 };
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
@@ -197,17 +197,22 @@ impl StormConfig {
     /// The value of `on` for the hosts that have a previous version.
     fn upgraded_hosts(&self) -> Option<String> {
         let hosts = match &self.application {
-            Some(application) => application
-                .upgraded_groups()
-                .iter()
-                .map(|it| format!("{{{it}}}"))
-                .collect::<Vec<_>>(),
-            None => (1..=self.host_count)
-                .filter(|_| self.previous_command.is_some())
-                .map(|it| format!("n{it}"))
-                .collect(),
+            Some(application) => {
+                // Services that do not depend on each other may be deployed in either order.
+                let order = |is_reversed| {
+                    let groups = application.upgraded_groups(is_reversed).into_iter();
+                    groups.map(|it| format!("{{{it}}}")).collect::<Vec<_>>().join(",")
+                };
+                let mut orders = vec![order(false), order(true)];
+                orders.dedup();
+                orders.join("|")
+            }
+            None => {
+                let ids = (1..=self.host_count).filter(|_| self.previous_command.is_some());
+                ids.map(|it| format!("n{it}")).collect::<Vec<_>>().join(",")
+            }
         };
-        (!hosts.is_empty()).then(|| hosts.join(","))
+        (!hosts.is_empty()).then_some(hosts)
     }
 
     /// Whether the workload is the test template in the application's images.
@@ -341,8 +346,9 @@ impl StormConfig {
         if let Some(application) = self.application.as_ref().filter(|_| !self.final_fault_only) {
             let faults = application_faults(application, load_end, !self.runs_test_template());
             let has_callers = application.host_count() > 1 && !self.runs_test_template();
-            let outage = has_callers.then(|| final_outage(application, load_end));
-            scenario = scenario.append("fault", faults.into_iter().chain(outage));
+            let outages = has_callers.then(|| final_outages(application, load_end));
+            scenario =
+                scenario.append("fault", faults.into_iter().chain(outages.into_iter().flatten()));
         }
         // Mixed versions must last for an election and some requests.
         let pause = (4 * failover).max(Duration::from_secs(1));

@@ -241,6 +241,22 @@ fn an_application_is_upgraded_from_its_previous_image() {
 }
 
 #[test]
+fn independent_services_are_upgraded_in_either_order() {
+    let services = [("api", "", ""), ("worker", "", ""), ("web", "depends_on: [api, worker]", "")];
+    let directory = write_services("deploy_order", "", &services);
+    let previous =
+        services.map(|(name, ..)| format!("--previous {name}=images/test.tar")).join(" ");
+    assert_storm(
+        &directory,
+        &format!("{STORM} --calm --final-fault none --seed 0 {previous}"),
+        0,
+        &[],
+    );
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    assert!(saved.contains("{api},{worker},{web}|{worker},{api},{web}"), "{saved}");
+}
+
+#[test]
 fn an_upgrade_that_compose_would_give_up_on_fails() {
     let completed = ("service_completed_successfully", "");
     let healthy = ("service_healthy", "healthcheck: {test: test -e /app/up, interval: 1s}");

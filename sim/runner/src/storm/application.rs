@@ -221,8 +221,11 @@ impl Application {
 
     /// The groups that have a previous version, each after those that it depends on. Jobs such as
     /// migrations come as early as they can.
-    pub fn upgraded_groups(&self) -> Vec<String> {
+    pub fn upgraded_groups(&self, reverses_ties: bool) -> Vec<String> {
         let mut left: Vec<&Service> = self.project.services.iter().collect();
+        if reverses_ties {
+            left.reverse();
+        }
         left.sort_by_key(|service| !self.is_job(service));
         let mut groups = Vec::new();
         while let Some(index) = left.iter().position(|service| {

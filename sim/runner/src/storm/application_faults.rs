@@ -27,15 +27,20 @@ fn at_dependency(fault: Table, application: &Application) -> Table {
     fault.set("on", groups.collect::<String>() + "one").set("only_callees", true)
 }
 
-/// Ends the seeds that have no final fault with the crash of a dependency, so that nothing restarts a
-/// caller that it leaves stuck.
-pub(super) fn final_outage(application: &Application, load_end: Duration) -> Table {
-    at_dependency(Table::of_kind("crash"), application)
-        .set("when", load_end)
-        .set("lasts", "1s..10s")
-        .set("extends_load", true)
-        .set("replaces_final_fault", true)
-        .heading("Instead of the final fault, only a dependency restarts.")
+/// Ends the seeds that have no final fault with the outage of a dependency, so that nothing restarts a
+/// caller that it leaves stuck. A crash closes the caller's connections, and a power loss leaves them open.
+pub(super) fn final_outages(application: &Application, load_end: Duration) -> [Table; 2] {
+    let outage = |kind| {
+        at_dependency(Table::of_kind(kind), application)
+            .set("when", load_end)
+            .set_all([("lasts", "1s..10s"), ("chance", "60%")])
+            .set("extends_load", true)
+            .set("replaces_final_fault", true)
+    };
+    [
+        outage("power_loss").heading("Instead of the final fault, only a dependency restarts."),
+        outage("crash"),
+    ]
 }
 
 /// The faults on the names of services.
