@@ -42,8 +42,9 @@ pub(crate) enum ServiceRequest<'a> {
     Delete {
         key: &'a str,
     },
-    /// Looks like a delete, but is no command of the protocol.
+    /// Looks like a delete, but has one of the protocol's `unknown_commands`.
     Unknown {
+        command: &'a str,
         key: &'a str,
     },
     /// A command that only Redis has, and that responds like a put.
@@ -55,14 +56,25 @@ host::settings! {
     pub enum WireProtocol { Redis = "redis", Memcached = "memcached", Http = "http" }
 }
 
-/// The replies that count as the success of a delete, but do not say that the key is gone now.
-const VAGUE_REPLIES: [&[u8]; 4] =
-    [b"HTTP/1.1 404", b"HTTP/1.0 404", b"HTTP/1.1 202", b"HTTP/1.0 202"];
+/// Whether `reply` is an HTTP response with one of these status codes.
+pub(crate) fn has_http_status(reply: &[u8], codes: &[&[u8; 3]]) -> bool {
+    reply.starts_with(b"HTTP/1.") && codes.iter().any(|code| reply.get(9..12) == Some(&code[..]))
+}
 
 /// The result of decoding: a response and its length in bytes, or `None` if more bytes are needed.
 type DecodeResult = Result<Option<(ServiceResponse, usize)>, String>;
 
 impl WireProtocol {
+    /// Commands that the built-in clients do not need. An HTTP library may refuse `PURGE` before the
+    /// handler sees it, as libevent does, but all pass `POST` on.
+    pub(crate) fn unknown_commands(self) -> &'static [&'static str] {
+        match self {
+            WireProtocol::Redis => &["PURGE"],
+            WireProtocol::Memcached => &["purge"],
+            WireProtocol::Http => &["PURGE", "POST"],
+        }
+    }
+
     /// Encodes a request.
     pub(crate) fn encode(self, request: ServiceRequest<'_>) -> Vec<u8> {
         match self {
@@ -73,7 +85,7 @@ impl WireProtocol {
                 }
                 ServiceRequest::Get { key } => format!("get {key}\r\n").into(),
                 ServiceRequest::Delete { key } => format!("delete {key}\r\n").into(),
-                ServiceRequest::Unknown { key } => format!("purge {key}\r\n").into(),
+                ServiceRequest::Unknown { command, key } => format!("{command} {key}\r\n").into(),
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
             WireProtocol::Http => match request {
@@ -89,9 +101,9 @@ impl WireProtocol {
                 ServiceRequest::Delete { key } => {
                     format!("DELETE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
                 }
-                // Some parsers reject a method that they do not know, before the handler sees it.
-                ServiceRequest::Unknown { key } => {
-                    format!("PURGE /{key} HTTP/1.1\r\nHost: service\r\n\r\n").into()
+                ServiceRequest::Unknown { command, key } => {
+                    let head = format!("{command} /{key} HTTP/1.1\r\nHost: service");
+                    format!("{head}\r\nContent-Length: 0\r\n\r\n").into()
                 }
                 ServiceRequest::RedisWrite(_) => unreachable!("the settings have been validated"),
             },
@@ -128,7 +140,7 @@ fn encode_redis(request: ServiceRequest<'_>) -> Vec<u8> {
         ServiceRequest::Put { key, value } => vec!["SET", key, value],
         ServiceRequest::Get { key } => vec!["GET", key],
         ServiceRequest::Delete { key } => vec!["DEL", key],
-        ServiceRequest::Unknown { key } => vec!["PURGE", key],
+        ServiceRequest::Unknown { command, key } => vec![command, key],
         ServiceRequest::RedisWrite(words) => words.to_vec(),
     };
     let frame =
@@ -252,8 +264,8 @@ pub(crate) struct ServiceConnection {
     problem: Option<ServerProblem>,
     /// Whether the service accepts no more requests on this connection.
     pub(crate) is_closed: bool,
-    /// Whether the last response was one of `VAGUE_REPLIES`.
-    pub(crate) was_reply_vague: bool,
+    /// The bytes of the last response, if it was to a delete or an unknown command.
+    pub(crate) last_reply: Vec<u8>,
 }
 
 impl ServiceConnection {
@@ -277,7 +289,7 @@ impl ServiceConnection {
             monitor: ReplyMonitor::default(),
             problem: None,
             is_closed: false,
-            was_reply_vague: false,
+            last_reply: Vec::new(),
         })
     }
 
@@ -324,8 +336,9 @@ impl ServiceConnection {
             if let Some((response, len)) =
                 self.protocol.decode(&self.read_buffer, is_get, closed)?
             {
-                self.was_reply_vague =
-                    VAGUE_REPLIES.iter().any(|it| self.read_buffer.starts_with(it));
+                if is_delete || matches!(request, ServiceRequest::Unknown { .. }) {
+                    self.last_reply = self.read_buffer[..len].to_vec();
+                }
                 self.is_closed =
                     closed || self.protocol.closes_after_response(&self.read_buffer.split_to(len));
                 return Ok(match response {

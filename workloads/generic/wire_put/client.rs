@@ -12,7 +12,9 @@ use seed::workload::Client;
 
 use super::{RETRY_PAUSE, WirePutParams, value};
 use crate::generic::reporter::HistoryRecorder;
-use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
+use crate::generic::wire::{
+    ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol, has_http_status,
+};
 
 /// The maximum number of distinct errors that a client reports.
 const REPORTED_ERRORS_MAX: usize = 5;
@@ -24,6 +26,9 @@ const TIMEOUT_PER_LATENCY: u32 = 8;
 
 /// The adaptive timeout of the first request.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The key for unknown commands. It is not in the history, because a server may take one for a write.
+const CONTROL_KEY: &str = "control";
 
 /// The outcome of sending a request.
 pub(super) enum SendOutcome {
@@ -104,7 +109,8 @@ pub(super) struct WireClient {
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
     doubts_deletes: bool,
-    was_reply_vague: bool,
+    /// See [`ServiceConnection::last_reply`].
+    last_reply: Vec<u8>,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -131,7 +137,7 @@ impl WireClient {
             number: 0,
             doubts_disk_errors: params.swarm,
             doubts_deletes: params.doubts_deletes,
-            was_reply_vague: false,
+            last_reply: Vec::new(),
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -219,10 +225,40 @@ impl WireClient {
     /// Whether the reply to the last delete says that the key is gone, and is not that of a handler for
     /// any request.
     async fn is_delete_confirmed(&mut self, key: &str) -> bool {
-        !self.was_reply_vague && {
-            let control = self.send(ServiceRequest::Unknown { key }).await;
-            control.has_response() && !control.is_success()
+        let reply = std::mem::take(&mut self.last_reply);
+        if has_http_status(&reply, &[b"202", b"404"]) {
+            return false;
         }
+        // A handler that takes the delete for a read returns the value. One that takes it for a write
+        // leaves an empty value, which every reply contains.
+        let read = self.send(ServiceRequest::Get { key }).await;
+        if let SendOutcome::Response(ServiceResponse::Value(Some(value))) = &read
+            && String::from_utf8_lossy(&reply).contains(value)
+        {
+            return false;
+        }
+        read.is_success() && self.refuses_unknown_commands().await
+    }
+
+    async fn refuses_unknown_commands(&mut self) -> bool {
+        // For a missing key, a handler for any request may refuse too.
+        if !self.send(ServiceRequest::Put { key: CONTROL_KEY, value: "1" }).await.is_success() {
+            return false;
+        }
+        for command in self.protocol.unknown_commands() {
+            let outcome = self.send(ServiceRequest::Unknown { command, key: CONTROL_KEY }).await;
+            // Other statuses say that the server is busy or broken, whatever the command.
+            let is_refused = match self.protocol {
+                WireProtocol::Http => {
+                    has_http_status(&self.last_reply, &[b"400", b"404", b"405", b"501"])
+                }
+                _ => outcome.is_rejected_with(&[""]),
+            };
+            if !is_refused {
+                return false;
+            }
+        }
+        true
     }
 
     pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {
@@ -285,7 +321,7 @@ impl WireClient {
         let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
         let is_served =
             matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
-        self.was_reply_vague = stream.was_reply_vague;
+        self.last_reply = std::mem::take(&mut stream.last_reply);
         self.problem = stream.take_problem().filter(|_| !is_served);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {

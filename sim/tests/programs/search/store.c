@@ -149,8 +149,15 @@ static void serve(int fd) {
     if (has("last_key_unreadable") && has_recovered && strstr(request, "-new3 ")) return reply(fd, 500, "", 0);
     if (has("large_value_exits") && length > 70000) exit(7);
     struct entry *old = find(header.key);
-    if (request[0] == 'G') {
+    // A library that refuses the methods that it does not know, under a handler that knows few.
+    if (strstr(flaw, "library_") && strncmp(request, "PURGE", 5) == 0) return reply(fd, 501, "", 0);
+    if (has("library_and_200_by_default") && request[0] != 'G' && length == 0) return reply(fd, 200, "", 0);
+    if (has("library_and_read_by_default") && strncmp(request, "POST", 4) == 0) return reply(fd, 400, "", 0);
+    if (has("busy_for_unknown_methods") && request[0] != 'G' && length == 0)
+        return reply(fd, request[0] == 'D' ? 200 : 503, "", 0);
+    if (request[0] == 'G' || (has("library_and_read_by_default") && request[0] == 'D')) {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
+        if (has("large_reads_are_cut") && old->header.length > 65536) return reply(fd, 200, old->value, 65536);
         return reply(fd, 200, old->value, old->header.length);
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
