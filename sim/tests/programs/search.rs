@@ -238,9 +238,53 @@ fn delete_that_a_server_confirms_must_take_effect() {
     let options = "--calm --duration 1s --seed 0 --set value_size=0B";
     storm(&dir, options, "confirmed_delete_is_ignored")
         .assert_exit_and_phrases(1, &["failed in a probe", "acknowledged writes lost"]);
-    for server in ["unknown_method_gets_200", "delete_has_no_route", "any_method_is_a_put"] {
-        storm(&dir, options, server).assert_exit_and_phrases(0, &["left out: deletes"]);
+}
+
+#[test]
+fn server_without_deletes_may_seem_to_acknowledge_one() {
+    assert_deletes_are_left_out(
+        "no_deletes",
+        ["unknown_method_gets_200", "delete_has_no_route", "any_method_is_a_put"],
+    );
+}
+
+#[test]
+fn refusal_that_is_not_the_handlers_does_not_confirm_a_delete() {
+    assert_deletes_are_left_out(
+        "other_refusals",
+        ["library_and_200_by_default", "library_and_read_by_default", "busy_for_unknown_methods"],
+    );
+}
+
+fn assert_deletes_are_left_out(name: &str, servers: [&str; 3]) {
+    let dir = project(name, "none");
+    for server in servers {
+        storm(&dir, "--calm --duration 1s --seed 0 --set value_size=0B", server)
+            .assert_exit_and_phrases(0, &["left out: deletes"]);
     }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn new_version_must_handle_what_the_previous_one_does() {
+    let dir = project("probed_upgrade", "none");
+    let upgrade = |from: &str, to: &str| {
+        let previous = format!("./store {from}");
+        let storm = "storm --speaks http --port 8080 --calm --duration 1s --seed 0 --previous";
+        let arguments = storm.split(' ').chain([&previous, "--", "./store", to]);
+        dir.run_with_arguments(&arguments.collect::<Vec<_>>())
+    };
+    upgrade("none", "large_reads_are_cut")
+        .assert_exit_and_phrases(1, &["failed in a probe", "previous_run="]);
+    upgrade("small_puts_only", "none").assert_exit_and_phrases(0, &["left out: deletes"]);
+    upgrade("none", "none").assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
+fn shrunk_plan_names_the_final_fault() {
+    project("final_fault", "no_fsync")
+        .run_wavetank("shrink test.toml --seed 0 --budget 1h --runs 6 --set count=8")
+        .assert_exit_and_phrases(0, &["the final fault follows: a power loss"]);
 }
 
 #[test]

@@ -90,12 +90,31 @@ impl StormConfig {
                     fitted.wanted_abilities()?,
                 )?;
                 fitted.probe_report = ProbeReport { timing, ..report };
+                let new_version = fitted.without_previous_version();
+                let report = &mut fitted.probe_report;
+                if !new_version.is_empty() && report.failing_settings.is_none() {
+                    report.failing_settings = probe::probe_new_version(
+                        &built,
+                        &name,
+                        settings,
+                        &[new_version, uncharged].concat(),
+                        report.abilities,
+                    )?;
+                }
             }
         }
         if let Some(baseline) = baseline {
             fitted.adopt_pace_of(baseline, session, path, settings)?;
         }
         Ok((fitted.write_file(session, path)?, fitted.probe_report))
+    }
+
+    /// The settings with which all hosts start with their new version.
+    fn without_previous_version(&self) -> Vec<(String, String)> {
+        let groups = self.application.iter().flat_map(|it| it.upgraded_groups(false));
+        let images = groups.map(|group| format!("cluster.group.{group}.previous_image"));
+        let command = self.previous_command.iter().map(|_| "cluster.config.previous_run".into());
+        images.chain(command).map(|key| (key, String::new())).collect()
     }
 
     fn settle_keys(

@@ -206,6 +206,31 @@ pub(super) fn probe_server(
     Ok(report)
 }
 
+/// The other probes have met only the previous version. The seeds send the new one what that handles,
+/// but few of them reach the limits. Returns the settings with which seed 0 fails, if it does.
+pub(super) fn probe_new_version(
+    session: &Session,
+    scenario: &str,
+    user_settings: &[(String, String)],
+    new_version: &[(String, String)],
+    abilities: ServerAbilities,
+) -> Result<Option<Settings>, Error> {
+    let abilities = ServerAbilities { create_with: None, is_quiet_when_idle: false, ..abilities };
+    for delay_s in DELAYS_S {
+        let probe = Probe { abilities, write_count: WRITE_COUNT, delay_s, doubts_deletes: false };
+        let settings = [&probe.settings(), new_version].concat();
+        let scenario = session.load_scenario(scenario, &[user_settings, &settings].concat())?;
+        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
+        if matches!(run.outcome.class, Some(FailureClass::Safety | FailureClass::Panic)) {
+            return Ok(Some(settings));
+        }
+        if unsuccessful_count(&run.outcome) == 0 {
+            break;
+        }
+    }
+    Ok(None)
+}
+
 /// What the user has set overrides the result, and may rule out what a probe would send.
 pub(super) fn is_set(user_settings: &[(String, String)], name: &str) -> bool {
     user_settings.iter().any(|(key, _)| key.rsplit('.').next() == Some(name))
