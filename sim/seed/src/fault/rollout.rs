@@ -42,7 +42,8 @@ impl FaultControl<'_> {
 
     /// Records that an upgrade has left these hosts at their previous version on purpose.
     pub fn note_mixed_versions(&mut self, hosts: &[usize]) {
-        self.world.run_status.hosts_left_behind.extend(hosts);
+        let now = self.world.now();
+        self.world.run_status.hosts_left_behind.extend(hosts.iter().map(|host| (*host, now)));
     }
 
     pub fn is_fault_free(&self, host: usize) -> bool {

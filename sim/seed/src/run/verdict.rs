@@ -12,6 +12,7 @@ use super::fault_effects::MISSED_CLOCK_FAULT;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use super::{fault_effects, first_failure, third_party};
+use crate::Time;
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
@@ -85,7 +86,12 @@ pub(super) fn build_outcome(
         evidence.first_failure = first_failure::find(&world, &history, &violations, &evidence);
         evidence.notes.extend(third_party::blame(&world, &violations, &evidence));
     }
-    evidence.notes.extend(mixed_versions_note(&world, class.is_some()));
+    let failed_at = class.map(|_| match (&evidence.first_failure, violations.first()) {
+        (Some(first), _) => first.at_ns,
+        (None, Some(deciding)) => evidence.failed_at(deciding.at_ns),
+        (None, None) => virtual_ns,
+    });
+    evidence.notes.extend(mixed_versions_note(&world, failed_at));
     evidence.notes.extend(world.run_status.warnings.iter().cloned());
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
@@ -361,11 +367,13 @@ fn evaluate_symptoms(
     shows.symptoms.iter().map(evaluate).collect()
 }
 
-/// Says that an upgrade has stopped halfway.
-fn mixed_versions_note(world: &crate::world::World, has_failed: bool) -> Option<RunNote> {
+/// Says that an upgrade has stopped halfway, unless the run had failed by then.
+fn mixed_versions_note(world: &crate::world::World, failed_at: Option<Time>) -> Option<RunNote> {
     let left_behind = world.run_status.hosts_left_behind.iter();
-    let names = left_behind.map(|host| world.env.hosts[*host].name()).collect::<Vec<_>>().join(" ");
-    let (kind, text) = if has_failed {
+    let left_behind = left_behind.filter(|(_, since)| failed_at.is_none_or(|at| at >= *since));
+    let names = left_behind.map(|(host, _)| world.env.hosts[*host].name());
+    let names = names.collect::<Vec<_>>().join(" ");
+    let (kind, text) = if failed_at.is_some() {
         let text = format!(
             "the upgrade had stopped halfway, with the previous version still on {names}; if the \
              versions need not work together, `--set stops_at=100%` completes every upgrade"

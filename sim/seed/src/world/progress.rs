@@ -13,8 +13,8 @@ pub(crate) struct RunStatus {
     pub untested_reasons: Vec<String>,
     /// What makes the verdict less certain.
     pub warnings: Vec<RunNote>,
-    /// The hosts that an upgrade has stopped short of.
-    pub hosts_left_behind: Vec<usize>,
+    /// The hosts that an upgrade has stopped short of, and since when.
+    pub hosts_left_behind: Vec<(usize, Time)>,
     /// Whether a workload has had no success, which the faults may explain.
     pub has_starved_workload: bool,
     phase_times: PhaseTimes,
