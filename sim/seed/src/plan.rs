@@ -70,6 +70,16 @@ pub struct FiredFault {
     pub when: Option<When>,
 }
 
+pub(crate) const ROLLOUT_KIND: &str = "rollout";
+
+impl FiredFault {
+    /// Whether `lasts` is its duration. A rollout ends by itself, and has only a limit there.
+    #[doc(hidden)]
+    pub fn has_duration(&self) -> bool {
+        self.lasts > 0 && self.kind != ROLLOUT_KIND
+    }
+}
+
 /// Whether link and disk latencies are random or constant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LatencyJitterMode {

@@ -95,8 +95,7 @@ pub fn heal_time(outcome: &Outcome) -> Option<Time> {
 pub fn duration_if_healed_early(outcome: &Outcome, fault: &FiredFault) -> Option<Time> {
     let healed = heal_time(outcome)?;
     let early = fault.at < healed && fault.at.saturating_add(fault.lasts) > healed;
-    // A rollout ends by itself, and its `lasts` is only a limit.
-    (early && fault.lasts > 0 && fault.kind != "rollout").then(|| healed - fault.at)
+    (early && fault.has_duration()).then(|| healed - fault.at)
 }
 
 /// Describes when the remaining faults of the plan were dropped, with the time if it is known.

@@ -391,8 +391,7 @@ pub(crate) fn fault_table_cells(f: &FiredFault) -> Vec<String> {
     let params: Vec<String> =
         f.params.iter().map(|(k, v)| format!("{k} {}", humanise_units(v))).collect();
     let mut last = params.join(", ");
-    // A rollout ends by itself, long before its `lasts`.
-    if f.lasts > 0 && f.kind != "rollout" {
+    if f.has_duration() {
         let lasts = format!("for {} ms", host::unit::show_millis(f.lasts));
         last = if last.is_empty() { lasts } else { format!("{lasts}, {last}") };
     }

@@ -105,9 +105,7 @@ impl ShrinkResult {
     pub fn final_fault(&self) -> seed::check::FinalFault {
         seed::internal::final_fault_of(&self.scenario, self.seed)
     }
-}
 
-impl ShrinkResult {
     /// The plan of the smallest case, with what survived its final power loss.
     pub(crate) fn plan(&self, expect: ExpectedOutcome) -> Plan {
         let mut plan = Plan { expect: Some(expect), ..self.smallest_case.case.plan.clone() };

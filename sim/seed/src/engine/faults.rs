@@ -12,11 +12,9 @@ use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
 use crate::model::files::SurvivorsByHost;
-use crate::plan::{DrawnFault, FiredFault, Selector, Timing};
+use crate::plan::{DrawnFault, FiredFault, ROLLOUT_KIND, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, NodeSet, World};
-
-const ROLLOUT_KIND: &str = "rollout";
 
 impl Engine {
     /// Fires a planned fault. It is recorded with the time at which it was due, so that a replay is

@@ -490,7 +490,8 @@ impl Engine {
         let check = self.config.read_back_check_name.clone().filter(|_| clients_left > 0);
         if let Some(check) = check {
             let text = format!(
-                "{clients_left} of {} clients were still reading back when the time for it ran out",
+                "{clients_left} of {} clients had not finished reading back when the time for it ran \
+                 out: what they wait for is stuck, or too slow",
                 self.config.client_workloads.len()
             );
             let kind = ViolationKind::new("read_back_unfinished").timed_out_at(now);
