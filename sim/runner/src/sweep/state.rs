@@ -1,11 +1,12 @@
 //! The state of a running sweep. Results are stored as soon as they finish, in any order, but are
 //! counted and reported in seed order.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use seed::evidence::TestMistakeKind;
-use seed::outcome::exit;
+use seed::outcome::{Verdict, exit};
 
 use super::announcements::Announcements;
 use super::budget;
@@ -70,6 +71,8 @@ pub struct SweepState {
     next_seed_to_tally: u64,
     last_tallied_seed: Option<u64>,
     finished_count: u64,
+    /// The failed seeds among `out_of_order_results`, which the tally does not have yet.
+    untallied_failures: BTreeSet<u64>,
     started_at: Instant,
     /// Whether the first result showed a setup mistake, where no client succeeds. If so, no other
     /// seed is run.
@@ -98,6 +101,7 @@ impl SweepState {
             out_of_order_results: stored,
             last_tallied_seed: None,
             finished_count: 0,
+            untallied_failures: BTreeSet::new(),
             started_at: Instant::now(),
             is_misconfigured: false,
             is_complete: false,
@@ -133,6 +137,7 @@ impl SweepState {
         }
         self.results_file.clear()?;
         self.out_of_order_results.clear();
+        self.untallied_failures.clear();
         self.record_result(first)?;
         self.result.has_ended_without_faults = true;
         Ok(())
@@ -155,6 +160,7 @@ impl SweepState {
             return Ok(());
         }
         self.results_file.append(&line)?;
+        self.untallied_failures.extend((result.verdict == Verdict::Fail).then_some(result.seed));
         self.out_of_order_results.insert(result.seed, line);
         while let Some(next) = self
             .result
@@ -167,7 +173,7 @@ impl SweepState {
         self.finished_count += 1;
         (self.observer)(SweepEvent::Progress {
             finished: self.finished_count,
-            failed: self.result.tally.failed_count,
+            failed: self.result.tally.failed_count + self.untallied_failures.len() as u64,
         });
         Ok(())
     }
@@ -175,6 +181,7 @@ impl SweepState {
     /// Counts and reports the finished seeds below `end`, in order.
     fn tally_seeds_below(&mut self, end: u64) -> Result<(), Error> {
         let later = self.out_of_order_results.split_off(&end);
+        self.untallied_failures = self.untallied_failures.split_off(&end);
         self.next_seed_to_tally = end;
         for (seed, line) in std::mem::replace(&mut self.out_of_order_results, later) {
             let result = parse_seed_result(seed, &line)?;
