@@ -131,6 +131,18 @@ fn paced_clients_keep_their_rate_over_a_high_latency_link() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn disruption_without_an_effect_gets_a_warning() {
+    let out = scratch_dir("tune-no-effect").display().to_string();
+    let disruptions = ["--survive", "disk_full 20ms leaves=1GB", "--survive", "pause 20ms"];
+    let output =
+        run_wavetank(&[&["tune", "--out", &out, "--seeds", "0..2"], &disruptions[..]].concat());
+    let errors = String::from_utf8(output.stderr).unwrap();
+    let warnings: Vec<_> = errors.lines().filter(|it| it.contains("had no effect")).collect();
+    assert!(matches!(warnings[..], [only] if only.contains("disk_full")), "{errors}");
+}
+
+#[test]
 fn invalid_arguments_are_rejected() {
     let out = scratch_dir("tune-wrong").display().to_string();
     assert_exits_with(&["tune", "--out", &out, "--survive", "disk_stal 1s"], 64, "disk_stall");

@@ -139,6 +139,10 @@ impl<'a> TimeoutTuner<'a> {
                 stop_flag.fetch_or(should_stop(), Ordering::SeqCst);
             };
             let round = run_with_progress_updates(watch, || {
+                if !has_result {
+                    runner.write_input_files(target)?;
+                    runner.validate_disruptions(target)?;
+                }
                 search::run_search_round(&runner, target, self.current_timing)
             });
             progress.clear();

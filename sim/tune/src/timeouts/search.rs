@@ -110,14 +110,12 @@ pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
     })
 }
 
-/// Runs one round of the search.
+/// Runs one round of the search, on the input files that `runner` has written.
 pub fn run_search_round(
     runner: &TimingEvaluator<'_>,
     cluster: &ClusterToTune,
     current_timing: RaftTiming,
 ) -> Result<SearchRoundResult, TuningAbortReason> {
-    runner.write_input_files(cluster)?;
-    runner.validate_disruptions(cluster)?;
     let machine = &cluster.host_profile.hardware;
     let mut candidates = (cluster.system.timings_to_try)();
     // Votes must arrive before the next election starts.

@@ -44,6 +44,9 @@ write_mean = "write_mean"
 write_p99 = "write_p99"
 "#;
 
+/// A disruption that changes nothing in this many seeds gets a warning.
+const EFFECT_SEED_COUNT: u64 = 4;
+
 /// The reason why a round has no result.
 pub enum TuningAbortReason {
     /// The time is up, or a signal arrived.
@@ -180,7 +183,7 @@ impl TimingEvaluator<'_> {
     }
 
     /// Rejects a `--survive` disruption that is not a valid fault, or that never fires, since any
-    /// setting would survive it.
+    /// setting would survive it. Warns of one that fires without an effect.
     pub fn validate_disruptions(&self, cluster: &ClusterToTune) -> Result<(), Error> {
         let longest_timing = (cluster.system.timings_to_try)().pop().expect("there are candidates");
         for (index, disruption) in cluster.user_disruptions.iter().enumerate() {
@@ -205,10 +208,24 @@ impl TimingEvaluator<'_> {
                      `on=each` leaves no others; omit `on` to affect all of the leader's links",
                 ));
             }
-            let outcome = kernel::run::run(&scenario, self.session.registry, &Options::seed(0));
-            if outcome.map_err(|why| usage_error(&why))?.faults.iter().all(|fault| fault.fired == 0)
-            {
+            let (mut has_fired, mut has_effect) = (false, false);
+            for seed in 0..EFFECT_SEED_COUNT {
+                let run = kernel::run::run(&scenario, self.session.registry, &Options::seed(seed));
+                let faults = run.map_err(|why| usage_error(&why))?.faults;
+                has_fired |= faults.iter().any(|fault| fault.fired > 0);
+                has_effect = faults.iter().any(|fault| fault.effects > 0);
+                if has_effect {
+                    break;
+                }
+            }
+            if !has_fired {
                 return Err(usage_error("the fault never fired, so it would test nothing"));
+            }
+            if !has_effect {
+                self.session.emit_diagnostic(&format!(
+                    "warning: --survive '{disruption}' had no effect in {EFFECT_SEED_COUNT} seeds, so \
+                     surviving it says little\n"
+                ));
             }
         }
         Ok(())
