@@ -62,6 +62,16 @@ impl MemberState {
         let acked = self.acked_by_term.entry(term).or_default();
         *acked = index.max(*acked);
     }
+
+    /// In another term, the same index may have been another entry.
+    fn has_acked(&self, term: u64, index: u64) -> bool {
+        self.acked_by_term.get(&term) >= Some(&index)
+    }
+}
+
+/// An entry that has not been written ends at 0.
+fn is_entry_durable(wal_end: u64, durable_len: u64) -> bool {
+    (1..=durable_len).contains(&wal_end)
 }
 
 #[derive(Default)]
@@ -178,12 +188,11 @@ impl GroupState {
                 }
                 let has_entry = |voter: usize| {
                     if voter == host {
-                        // An entry that has not been written ends at 0.
                         return !waits_for_fsync
-                            || (1..=view.durable_len(host, &self.wal_path.1)).contains(&wal_end)
+                            || is_entry_durable(wal_end, view.durable_len(host, &self.wal_path.1))
                             || !has_top_level_wal(view, host);
                     }
-                    self.members[voter].acked_by_term.get(&term) >= Some(&index)
+                    self.members[voter].has_acked(term, index)
                 };
                 if let Some(names) = self.lacks_quorum(host, has_entry) {
                     return Err(broken_rule!(
@@ -321,4 +330,28 @@ impl Check for QuorumBacked {
     hears!(RaftEvent, RaftAudit; no LeaseHeld);
     compares!(|check| check.compared_count);
     checks_rules!(|check, observed, view| check.check_event(observed, view));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acknowledgement_counts_only_in_its_term() {
+        let mut member = MemberState::default();
+        // That of an earlier term may be sent last.
+        for (term, index) in [(2, 5), (4, 9), (2, 6), (4, 7)] {
+            member.record_ack(term, index);
+        }
+        assert!(member.has_acked(2, 6) && member.has_acked(4, 9));
+        assert!(!member.has_acked(2, 7) && !member.has_acked(3, 1));
+    }
+
+    #[test]
+    fn unwritten_entry_is_not_durable() {
+        assert_eq!(
+            [0, 1, 400, 401].map(|end| is_entry_durable(end, 400)),
+            [false, true, true, false]
+        );
+    }
 }

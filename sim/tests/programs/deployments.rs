@@ -124,6 +124,18 @@ fn a_failure_inside_a_dependency_comes_with_the_setting_that_spares_it() {
 }
 
 #[test]
+fn a_proxy_that_waits_for_another_service_is_not_blamed() {
+    let proxy =
+        ("proxy", "healthcheck: {test: 'peer dial api:80', interval: 2s}, depends_on: [api]", "");
+    let api = "test -e /app/ran || { touch /app/ran; peer listen 0.0.0.0:80; }";
+    let directory = write_services("deploy_proxy", "", &[proxy, ("api", "", api)]);
+    assert_under(&directory, "kind = 'crash'; on = '{api}'; when = '1s'; lasts = '100ms'", 2, &[]);
+    let run = "run s.toml --set cluster.group.proxy.third_party=true";
+    let report = assert_output(&directory, run, 2, &["proxy"]);
+    assert!(!report.contains("inside the dependency"), "{report}");
+}
+
+#[test]
 fn seeds_share_the_first_start_of_a_dependency_unless_a_fault_could_hit_it() {
     let script = "test -e /app/id || { cat /proc/sys/kernel/random/uuid > /app/id; cat /lib/*/libc.so.6 > /app/data; }
         echo has $(cat /app/id); exec peer listen 0.0.0.0:80";
