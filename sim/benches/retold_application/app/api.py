@@ -1,8 +1,11 @@
 """The public service. It also forwards requests to the archive and rolls up samples."""
 
+import os
+import signal
 import socket
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 import bugs
@@ -10,10 +13,13 @@ import database
 import psycopg2  # type: ignore[import-untyped]
 import web
 from clicks import Clicks
+from upstream import Upstream
 
 SAMPLE_LOCK = 2
+CHECKPOINT_SECONDS = 10
 pool = database.Pool()
 clicks = Clicks()
+upstream = Upstream()
 
 
 def find_archive() -> web.Address:
@@ -25,6 +31,13 @@ def find_archive() -> web.Address:
             time.sleep(1)
     # With a name, each connection looks up the current address.
     return host, port
+
+
+def forward(archive: web.Address, method: str, path: str, body: object = None) -> Any:
+    if bugs.DROP_UPSTREAM:
+        return upstream.request(archive, method, path, body)
+    # Every request tries the archive, so the first one after an outage succeeds.
+    return web.request(archive, method, path, body)
 
 
 def add_sample(value: str) -> None:
@@ -46,11 +59,44 @@ def roll_up() -> None:
             cursor.execute(move.format(""))
 
 
-def keep_rolling_up() -> None:
+class Stream:
+    """A rollup that follows the live samples by their ids. A checkpoint removes those that it has passed."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self.position = 0
+        self.saved = time.monotonic()
+
+    def advance(self) -> None:
+        with self.lock:
+            if time.monotonic() - self.saved >= CHECKPOINT_SECONDS:
+                self.checkpoint()
+            with pool.transaction() as cursor:
+                cursor.execute("SELECT pg_advisory_xact_lock(%s)", [SAMPLE_LOCK])
+                copy = "INSERT INTO rolled_samples SELECT value FROM live_samples WHERE id > %s"
+                cursor.execute(copy, [self.position])
+                cursor.execute("SELECT greatest(max(id), %s) FROM live_samples", [self.position])
+                (position,) = cursor.fetchone()
+            self.position = position
+
+    def checkpoint(self) -> None:
+        with pool.transaction() as cursor:
+            cursor.execute("DELETE FROM live_samples WHERE id <= %s", [self.position])
+        self.saved = time.monotonic()
+
+    def stop(self, *_: object) -> None:
+        with self.lock:
+            try:
+                self.checkpoint()
+            finally:
+                os._exit(0)
+
+
+def keep_rolling_up(step: Callable[[], None]) -> None:
     while True:
         time.sleep(1)
         try:
-            roll_up()
+            step()
         except (psycopg2.Error, OSError) as error:
             web.log(f"rollup: {error!r}")
 
@@ -71,9 +117,9 @@ def route(archive: web.Address, method: str, path: str, body: Any) -> object:
         case "POST", "/clicks":
             clicks.add(body)
         case "POST", "/notes":
-            web.request(archive, method, path, [body])
+            forward(archive, method, path, [body])
         case "GET", "/orders" | "/notes":
-            return web.request(archive, method, path)
+            return forward(archive, method, path)
         case "GET", "/samples":
             return column("SELECT value FROM rolled_samples")
         case "GET", "/clicks":
@@ -90,7 +136,12 @@ def main() -> None:
     web.exit_on_sigterm()
     database.migrate()
     archive = find_archive()
-    threading.Thread(target=keep_rolling_up, daemon=True).start()
+    step: Callable[[], None] = roll_up
+    if bugs.CHECKPOINT_APART:
+        stream = Stream()
+        step = stream.advance
+        signal.signal(signal.SIGTERM, stream.stop)
+    threading.Thread(target=keep_rolling_up, args=(step,), daemon=True).start()
     web.serve("api", lambda method, path, body: route(archive, method, path, body))
 
 

@@ -11,6 +11,7 @@ import web
 
 DIRECTORY = os.environ.get("DATA", "/data")
 PATH = f"{DIRECTORY}/journal.jsonl"
+STATE_PATH = f"{DIRECTORY}/state.json"
 lock = threading.Lock()
 
 
@@ -68,10 +69,33 @@ class Journal:
         self.size += len(data)
 
 
+class Tally:
+    """The number of records in the journal, for GET /tally."""
+
+    def __init__(self) -> None:
+        self.records = 0
+        if bugs.REWRITE_IN_PLACE:
+            with suppress(FileNotFoundError), open(STATE_PATH) as file:
+                self.records = json.load(file)["records"]
+
+    def add(self, count: int) -> None:
+        if bugs.REWRITE_IN_PLACE:
+            self.records += count
+            with open(STATE_PATH, "w") as file:
+                json.dump({"records": self.records}, file)
+
+    def read(self) -> int:
+        # Counting the journal needs no second file that could be damaged.
+        return self.records if bugs.REWRITE_IN_PLACE else contents().count(b"\n")
+
+
 journal = Journal()
+tally = Tally()
 
 
 def route(method: str, path: str, body: Any) -> object:
+    if (method, path) == ("GET", "/tally"):
+        return tally.read()
     if path not in {"/orders", "/notes"}:
         raise LookupError(path)
     key = path[1:]
@@ -79,6 +103,7 @@ def route(method: str, path: str, body: Any) -> object:
         if method == "GET":
             return read(key)
         journal.append("".join(json.dumps({"key": key, "value": value}) + "\n" for value in body).encode())
+        tally.add(len(body))
     return "stored"
 
 

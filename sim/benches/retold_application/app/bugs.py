@@ -3,7 +3,9 @@
 import os
 
 BUG = os.environ.get("BUG", "none")
-if BUG not in {"none", "alder", "birch", "cedar", "elm", "fir", "hazel", "larch", "maple"}:
+FIRST_SET = {"alder", "birch", "cedar", "elm", "fir", "hazel", "larch", "maple"}
+SECOND_SET = {"oak", "pine", "rowan", "spruce", "teak", "walnut", "willow", "yew"}
+if BUG not in {"none", *FIRST_SET, *SECOND_SET}:
     raise SystemExit(f"unknown BUG: {BUG}")
 
 LEAK_POOL_SLOT = BUG == "alder"
@@ -14,3 +16,12 @@ RESOLVE_ONCE = BUG == "fir"
 GIVE_UP_DELIVERY = BUG == "hazel"
 LOCK_WITH_ROW = BUG == "larch"
 LOAD_SCRIPT_ONCE = BUG == "maple"
+
+END_LOOP_ON_ERROR = BUG == "oak"
+DEQUEUE_FOR_GOOD = BUG == "pine"
+REWRITE_IN_PLACE = BUG == "rowan"
+REPEAT_COMMIT = BUG == "spruce"
+WAIT_FOREVER = BUG == "teak"
+CHECKPOINT_APART = BUG == "walnut"
+IGNORE_STATUS = BUG == "willow"
+DROP_UPSTREAM = BUG == "yew"

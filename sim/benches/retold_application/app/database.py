@@ -20,6 +20,7 @@ MIGRATIONS = [
     "CREATE TABLE rollup (mark bigint NOT NULL); INSERT INTO rollup VALUES (0)",
     "ALTER TABLE outbox ADD failed boolean NOT NULL DEFAULT false",
     "CREATE INDEX ON live_samples (taken)",
+    "ALTER TABLE outbox ADD dequeued boolean NOT NULL DEFAULT false; ALTER TABLE live_samples ADD id bigserial",
 ]
 
 
@@ -40,6 +41,21 @@ def connect() -> Connection:
         options="-c statement_timeout=5s -c idle_in_transaction_session_timeout=5s -c tcp_user_timeout=10s"
         " -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=1 -c tcp_keepalives_count=5",
     )
+
+
+def commit(connection: Connection) -> Connection:
+    """Returns the connection that the commit succeeded on."""
+    try:
+        connection.commit()
+    except psycopg2.Error:
+        # The writes may have died with the session, so the caller has to learn that the outcome is unknown.
+        if not (bugs.REPEAT_COMMIT and connection.closed):
+            raise
+        connection = connect()
+        # The first statement opens a transaction again.
+        connection.cursor().execute("SELECT 1")
+        connection.commit()
+    return connection
 
 
 class Pool:
@@ -76,7 +92,7 @@ class Pool:
             raise
         try:
             yield connection.cursor()
-            connection.commit()
+            connection = commit(connection)
         except Exception:
             connection.close()
             raise

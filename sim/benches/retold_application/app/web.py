@@ -11,6 +11,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
+import bugs
+
 Address = tuple[str, int]
 
 
@@ -51,10 +53,12 @@ def decode(stream: io.BufferedIOBase) -> tuple[list[str], Any]:
     return first_line, json.loads(data) if data else None
 
 
-def request(server: Address, method: str, path: str, body: object = None, timeout: float = 3) -> Any:
+def request(server: Address, method: str, path: str, body: object = None, timeout: float | None = 3) -> Any:
     with socket.create_connection(server, timeout) as connection, connection.makefile("rb") as stream:
         connection.sendall(encode(f"{method} {path} HTTP/1.0", body))
         status, answer = decode(stream)
+    if bugs.IGNORE_STATUS and method == "POST":
+        return answer
     if status[1] != "200":
         raise ConnectionError(f"{server[0]} answered {status[1]}: {answer}")
     return answer

@@ -15,8 +15,9 @@ MAX_ATTEMPTS = 3
 
 
 def post(values: list[str]) -> bool:
+    timeout = None if bugs.WAIT_FOREVER else 3
     try:
-        web.request(web.address("archive", 8000), "POST", "/orders", values)
+        web.request(web.address("archive", 8000), "POST", "/orders", values, timeout)
     except OSError as error:
         web.log(f"webhook: {error!r}")
         return False
@@ -36,10 +37,19 @@ def deliver(values: list[str]) -> bool:
     return True
 
 
+def next_batch(cursor: Cursor) -> list[tuple[int, str]]:
+    if bugs.DEQUEUE_FOR_GOOD:
+        waiting = "SELECT id FROM outbox WHERE NOT dequeued ORDER BY id LIMIT 500"
+        cursor.execute(f"UPDATE outbox SET dequeued = true WHERE id IN ({waiting}) RETURNING id, value")
+    else:
+        # The rows stay as they are until they are delivered, so the next worker finds them again.
+        cursor.execute("SELECT id, value FROM outbox WHERE NOT failed ORDER BY id LIMIT 500")
+    return list(cursor.fetchall())
+
+
 def drain(cursor: Cursor) -> None:
     while True:
-        cursor.execute("SELECT id, value FROM outbox WHERE NOT failed ORDER BY id LIMIT 500")
-        rows = cursor.fetchall()
+        rows = next_batch(cursor)
         if not rows:
             time.sleep(0.5)
         elif deliver([value for _, value in rows]):
@@ -54,7 +64,8 @@ def no_route(_method: str, path: str, _body: Any) -> object:
 
 def main() -> None:
     web.exit_on_sigterm()
-    threading.Thread(target=web.serve, args=("worker", no_route), daemon=True).start()
+    health = threading.Thread(target=web.serve, args=("worker", no_route), daemon=True)
+    health.start()
     while True:
         try:
             with closing(database.connect()) as connection:
@@ -63,7 +74,10 @@ def main() -> None:
                 drain(connection.cursor())
         except psycopg2.Error as error:
             web.log(f"outbox: {error!r}")
+            if bugs.END_LOOP_ON_ERROR:
+                break
             time.sleep(1)
+    health.join()
 
 
 if __name__ == "__main__":
