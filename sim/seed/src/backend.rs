@@ -187,7 +187,7 @@ impl Backend for SimBackend {
         let Some(mut world) = self.world_in_this_boot() else {
             return Some(NEVER_COMPLETING_TICKET);
         };
-        world.visit_send_site(self.host_index, conn as usize);
+        world.visit_send_site(self.host_index, conn as usize, &frame);
         let World { env, network, .. } = &mut *world;
         let ticket = network.submit_send(env, self.host_index, conn as usize, class, frame)?;
         self.report_request(env, ticket, RequestKind::Other);
@@ -273,7 +273,7 @@ impl Backend for SimBackend {
 
     fn try_send(&self, conn: ConnId, class: IoClass, frame: Chunks) -> Result<(), TrySendError> {
         let sent = self.with_world(|w| {
-            w.visit_send_site(self.host_index, conn as usize);
+            w.visit_send_site(self.host_index, conn as usize, &frame);
             w.network.try_send(&mut w.env, conn as usize, class, frame)
         });
         sent.unwrap_or(Err(TrySendError::Closed))

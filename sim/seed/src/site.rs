@@ -43,6 +43,10 @@ pub enum SiteKind {
     Request,
     /// Another node's message has arrived, or the node's request has arrived at another.
     Receive,
+    /// It has sent a request to another service, where that has not arrived yet.
+    Call,
+    /// Another service's request has arrived, and the node has not replied.
+    Serve,
     /// One of the first messages has arrived from a node that was silent, as in a catch-up or an election.
     Resume,
     /// A program has printed a line.

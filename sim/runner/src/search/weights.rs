@@ -14,7 +14,8 @@ fn base_weight(onset: Onset, site: &ReachedSite) -> u32 {
         PowerLoss, Stop, TornWrite,
     };
     use SiteKind::{
-        Accept, Event, Fsync, Fsynced, Log, Metadata, Receive, Request, Resume, Send, Write,
+        Accept, Call, Event, Fsync, Fsynced, Log, Metadata, Receive, Request, Resume, Send, Serve,
+        Write,
     };
     let is_serving = site.stage == BootStage::Serving;
     match (onset, site.kind) {
@@ -22,7 +23,9 @@ fn base_weight(onset: Onset, site: &ReachedSite) -> u32 {
         (PowerLoss, _) if site.can_tear && is_serving => 40,
         // The message may acknowledge what is then lost.
         (PowerLoss, Send) => 40,
-        (_, Send) => 0,
+        // Random faults hardly ever lose a request, or leave its caller waiting without a reset.
+        (ConnectionReset, Call) | (PowerLoss, Serve) => 32,
+        (_, Send | Call | Serve) => 0,
         (PowerLoss | TornWrite, Write | Fsync | Fsynced | Metadata) if site.has_unsynced => 16,
         // A cluster has ten times as many sites in its files as in its protocol.
         (Crash | Partition, Resume) => 48,

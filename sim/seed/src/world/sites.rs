@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use host::invariant;
+use host::{Chunks, invariant};
 
 use super::World;
 use super::faults::{Countdown, NodeSet};
@@ -82,12 +82,15 @@ impl Visit {
 }
 
 impl World {
-    /// Reports that `host` sends a message from the endpoint `end`.
+    /// Reports that `host` sends `body` from the endpoint `end`.
     #[inline]
-    pub(crate) fn visit_send_site(&mut self, host: usize, end: usize) {
+    pub(crate) fn visit_send_site(&mut self, host: usize, end: usize, body: &Chunks) {
         if self.env.sites.watches(host) {
             let peer = self.network.peer_host(end);
             self.storage.disk(host).visit_send_site(&mut self.env, host, peer);
+            if self.env.faults.request_triggers.are_in_scenario {
+                self.network.visit_call_site(&mut self.env, end, body);
+            }
         }
     }
 }
@@ -201,6 +204,8 @@ impl SiteLog {
                     | SiteKind::Send
                     | SiteKind::Request
                     | SiteKind::Receive
+                    | SiteKind::Call
+                    | SiteKind::Serve
                     | SiteKind::Resume
             ) =>
             {

@@ -2,6 +2,7 @@
  *   lock FILE SECONDS     takes a lock without waiting, and holds it
  *   listen ADDRESS        accepts connections for ever; ADDRESS is a path, or HOST:PORT
  *   dial ADDRESS          connects, within 2 s
+ *   serve ADDRESS, call ADDRESS  answer requests for ever, and send one without a timeout
  *   store FILE, await FILE  set and wait for the first byte of a shared mapping */
 #include <fcntl.h>
 #include <netdb.h>
@@ -51,6 +52,25 @@ int main(int argc, char **argv) {
     if (!strcmp(argv[1], "listen")) {
         int listener = open_socket(argv[2], bind);
         for (listen(listener, 8);;) write(check(accept(listener, NULL, NULL)), "!", 1);
+    }
+    if (!strcmp(argv[1], "call")) {
+        char byte;
+        int fd = open_socket(argv[2], connect);
+        check(write(fd, "PUT job", 7));
+        return read(fd, &byte, 1) != 1;
+    }
+    if (!strcmp(argv[1], "serve")) {
+        int listener = open_socket(argv[2], bind);
+        for (listen(listener, 8);;) {
+            char request[7];
+            int fd = check(accept(listener, NULL, NULL));
+            if (read(fd, request, sizeof request) > 0) {
+                write(1, "served\n", 7);
+                usleep(1000);
+                send(fd, "!", 1, MSG_NOSIGNAL);
+            }
+            close(fd);
+        }
     }
     int file = check(open(argv[2], O_RDWR | O_CREAT, 0666));
     if (!strcmp(argv[1], "lock")) {
