@@ -27,7 +27,8 @@ use crate::hash::short_hash;
 use crate::session::Session;
 use application::Application;
 use application_faults::{
-    application_faults, at_own_services, final_outages, name_faults, upgrade, upgrade_faults,
+    application_faults, at_own_services, final_outages, full_volume, name_faults, upgrade,
+    upgrade_faults,
 };
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
@@ -334,8 +335,13 @@ impl StormConfig {
         if !self.final_fault_only {
             let partitions = partial_partitions(self.host_count, load_end, failover);
             scenario = scenario.append("fault", partitions.into_iter().map(aim));
-            scenario =
-                scenario.append("fault", self.application.is_none().then(|| full_disk(load_end)));
+            let full_disk = match &self.application {
+                None => Some(full_disk(load_end)),
+                // A template is written for Antithesis, which does not fill disks.
+                Some(_) if self.runs_test_template() => None,
+                Some(application) => full_volume(application, load_end),
+            };
+            scenario = scenario.append("fault", full_disk);
         }
         if let Some(settled) = self.settled.filter(|_| self.is_cluster()) {
             scenario = scenario.append(

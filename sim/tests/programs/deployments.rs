@@ -69,6 +69,43 @@ fn a_migration_must_survive_a_kill() {
     assert_under(&write("mkdir /app/lock"), kill, 6, &["during"]);
 }
 
+#[test]
+fn a_search_can_lose_a_request_or_kill_its_server_silently() {
+    let calls =
+        "sleep 6; for _ in 1 2 3; do peer call api:80 && echo answered || echo broken; done";
+    let services = [("api", "", "peer serve 0.0.0.0:80"), ("worker", "", calls)];
+    let directory = write_services("deploy_calls", "", &services);
+    // The entries that the search copies. They fire after the calls.
+    let faults = "kind = 'connection_reset'; on = 'one'; when = '2500ms'; lasts = '1us'; [[fault]]; \
+        kind = 'power_loss'; on = 'one'; when = '2600ms'; lasts = '100ms'; [[fault]]; \
+        kind = 'pause'; on = 'there'; when.request = 'PUT'; lasts = '1us'";
+    let counts = |logs: &str| {
+        ["served", "answered", "broken"].map(|line| logs.matches(&format!("out | {line}")).count())
+    };
+    assert_under(&directory, faults, 0, &[]);
+    for (kind, site, expected) in [
+        ("connection_reset", "send a request to port 80 PUT job", [2, 2, 1]),
+        ("power_loss", "serve a request on port 80 PUT job", [1, 1, 0]),
+    ] {
+        let site = kernel::internal::SiteId::of(site);
+        let run = format!("run s.toml --logs --seed 0/1:{kind}@{site}.2");
+        let logs = assert_output(&directory, &run, 0, &[]);
+        assert_eq!(counts(&logs), expected, "{logs}");
+    }
+}
+
+#[test]
+fn only_the_volumes_of_own_services_fill_up() {
+    let services = [("api", "", ""), ("store", "volumes: ['v:/v']", "")];
+    let saved = |services| {
+        let directory = write_services("deploy_full", "volumes: {v: {}}", services);
+        assert_storm(&directory, &format!("{STORM} --seed 0"), 0, &[]);
+        fs::read_to_string(directory.join("s.toml")).unwrap()
+    };
+    assert!(saved(&services[..]).contains("kind = \"disk_full\"\non = \"{store}\""));
+    assert!(!saved(&services[..1]).contains("disk_full"));
+}
+
 /// A worker that stops for good after `tries` failed calls, a second apart.
 fn write_worker(name: &str, tries: u32) -> std::path::PathBuf {
     let script = format!(

@@ -258,6 +258,17 @@ impl Application {
         self.project.services.iter().flat_map(|it| &it.mounts).any(mounts::is_meant_to_last)
     }
 
+    /// The groups of the user's own servers that keep files outside their containers.
+    pub fn own_groups_with_files(&self) -> Vec<String> {
+        let own = self
+            .project
+            .services
+            .iter()
+            .filter(|it| !self.third_party_services.contains(&it.name) && !self.is_job(it));
+        let with_files = own.filter(|it| it.mounts.iter().any(mounts::is_meant_to_last));
+        with_files.map(|it| self.group_name(&it.name)).collect()
+    }
+
     /// The longest that the files allow a service for a stop and a start.
     pub fn restart_time_max(&self) -> Duration {
         let time = |it: &Service| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::application::Application;
 use crate::builder::Table;
-use crate::default_faults::{CLIENT_START_DELAY, fault_during_load};
+use crate::default_faults::{CLIENT_START_DELAY, fault_during_load, full_disk};
 
 /// The share of the faults with a random target that may hit third-party software.
 const THIRD_PARTY_SHARE: &str = "20%";
@@ -41,6 +41,13 @@ pub(super) fn final_outages(application: &Application, load_end: Duration) -> [T
         outage("power_loss").heading("Instead of the final fault, only a dependency restarts."),
         outage("crash"),
     ]
+}
+
+/// Fills the disk of one of the user's services that has a volume, if there is one.
+pub(super) fn full_volume(application: &Application, load_end: Duration) -> Option<Table> {
+    let groups = application.own_groups_with_files().into_iter().map(|it| format!("{{{it}}}"));
+    let groups = groups.collect::<Vec<_>>().join("|");
+    (!groups.is_empty()).then(|| full_disk(load_end).set("on", groups))
 }
 
 /// The faults on the names of services.
