@@ -94,7 +94,7 @@ impl Socket {
             let path = Path::new(OsStr::from_bytes(&name));
             let parent = namespace::resolve_new(ctx, Fd::AT_FDCWD, path, FileType::Socket)
                 .map_err(|errno| if errno == Errno::EEXIST { Errno::EADDRINUSE } else { errno })?;
-            let inode = namespace::new_inode(ctx, FileType::Socket, 0o777);
+            let inode = namespace::new_inode(ctx, FileType::Socket, self.permissions.get());
             UnixName::Inode(namespace::create(ctx, &parent, inode)?.node.id())
         };
         self.network.ports.bind_unix(self, key)?;

@@ -78,6 +78,8 @@ pub struct Socket {
     pub domain: Domain,
     pub kind: SocketType,
     pub waiters: Rc<WaitQueue>,
+    /// What `fchmod` has set. The file that `bind` creates gets these, less the umask.
+    pub permissions: Cell<u32>,
     pub(super) local: RefCell<Address>,
     pub(super) peer: RefCell<Option<Address>>,
     pub(super) state: RefCell<State>,
@@ -108,6 +110,7 @@ impl Socket {
             domain,
             kind,
             waiters: Rc::default(),
+            permissions: Cell::new(0o777),
             local: RefCell::new(Address::unbound(domain)),
             peer: RefCell::default(),
             state: RefCell::new(State::Unconnected),

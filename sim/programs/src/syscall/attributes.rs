@@ -6,6 +6,7 @@ use super::argument::PathPtr;
 use crate::abi::structs::{timespec, timeval};
 use crate::abi::{AccessMode, AtFlags, Errno, Fd, InotifyMask, Mode, Ptr, SysResult};
 use crate::context::Context;
+use crate::fd::FileKind;
 use crate::process::credentials::Capability;
 use crate::vfs::path::{Entry, Place};
 use crate::vfs::{Node, namespace};
@@ -41,6 +42,11 @@ pub fn umask(ctx: &Context, mask: Mode) -> SysResult<u32> {
 fn set_permissions(ctx: &Context, place: &Place, mode: Mode) -> SysResult {
     if place.entry.link_target().is_some() {
         return Err(Errno::EOPNOTSUPP);
+    }
+    if let Entry::Anonymous(file) = &place.entry
+        && let FileKind::Socket(socket) = &file.kind
+    {
+        socket.permissions.set(mode.permissions());
     }
     let user = ctx.credentials();
     place.attributes().iter().try_for_each(|file| user.require_ownership(file))?;

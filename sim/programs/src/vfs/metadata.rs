@@ -125,7 +125,7 @@ impl Metadata {
             Entry::Device(_) => (libc::S_IFCHR | 0o666, 0),
             Entry::Anonymous(file) => match &file.kind {
                 FileKind::ReadOnly(file) => (libc::S_IFREG | 0o444, file.size()),
-                FileKind::Socket(_) => (libc::S_IFSOCK | 0o777, 0),
+                FileKind::Socket(socket) => (libc::S_IFSOCK | socket.permissions.get(), 0),
                 FileKind::Pipe(_) | FileKind::Output(_) => (libc::S_IFIFO | 0o600, 0),
                 _ => (libc::S_IFCHR | 0o666, 0),
             },

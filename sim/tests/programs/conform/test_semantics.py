@@ -366,6 +366,18 @@ def mapping_keeps_a_lock():
 
 
 @case
+def socket_file_gets_the_mode_of_its_socket():
+    umask = os.umask(0o022)
+    with socket.socket(socket.AF_UNIX) as server:
+        os.fchmod(server.fileno(), 0o660)
+        server.bind("private")
+        modes = oct(os.fstat(server.fileno()).st_mode), oct(os.stat("private").st_mode)
+    os.unlink("private")
+    os.umask(umask)
+    return modes
+
+
+@case
 def unix_datagrams_count_against_their_sender():
     receiver, *senders = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(3))
     receiver.bind("datagrams")
