@@ -32,8 +32,26 @@ pub(super) fn is_stock(service: &Service, image: &ImageConfig) -> bool {
     let is_default = service.entrypoint.is_none() && own_command.is_none();
     let command = own_command.or(service.entrypoint.is_none().then_some(&image.cmd));
     let mut programs = entrypoint.first().into_iter().chain(command.and_then(|it| it.first()));
-    !service.is_built
-        && (programs.any(|it| is_listed(it)) || is_default && is_listed(repository(&service.image)))
+    !service.is_built && (programs.any(|it| is_listed(it)) || is_default && has_stock_name(service))
+}
+
+/// A project's own build of a server, such as `acme-postgres`, often starts it from a script. But
+/// `orders-kafka` may be a consumer, so the service must have the server's name too.
+fn has_stock_name(service: &Service) -> bool {
+    let repository = repository(&service.image);
+    let name = repository.rsplit('/').next().unwrap_or(repository);
+    is_listed(name)
+        || is_listed(&service.name) && name.split(['-', '_']).any(|it| it == service.name)
+}
+
+#[test]
+fn a_repackaged_server_is_recognised_by_both_names() {
+    let check = |name: &str, image: &str| {
+        let service = Service { name: name.into(), image: image.into(), ..Service::default() };
+        is_stock(&service, &ImageConfig { cmd: vec!["start.sh".into()], ..ImageConfig::default() })
+    };
+    assert!(check("postgres", "acme-postgres:17") && check("redis", "goharbor/redis-photon"));
+    assert!(!check("orders", "orders-kafka") && !check("kafka", "acme/bridge"));
 }
 
 #[test]
