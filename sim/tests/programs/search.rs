@@ -276,7 +276,10 @@ fn new_version_must_handle_what_the_previous_one_does() {
     };
     upgrade("none", "large_reads_are_cut")
         .assert_exit_and_phrases(1, &["failed in a probe", "previous_run="]);
-    upgrade("small_puts_only", "none").assert_exit_and_phrases(0, &["left out: deletes"]);
+    for fixed_flaw in ["small_puts_only", "confirmed_delete_is_ignored", "large_value_traps"] {
+        upgrade(fixed_flaw, "none").assert_exit_and_phrases(0, &["left out"]);
+    }
+    upgrade("none", "needs_old_data").assert_exit_and_phrases(0, &[]);
     upgrade("none", "none").assert_exit_and_phrases(0, &[]);
 }
 

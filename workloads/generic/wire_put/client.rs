@@ -314,6 +314,7 @@ impl WireClient {
 
     async fn send_until(&mut self, deadline: Mono, request: ServiceRequest<'_>) -> SendOutcome {
         let clock = self.client.host.clock();
+        self.last_reply.clear();
         let Some(mut stream) = self.connect(deadline).await else {
             self.report_no_response("cannot connect to");
             return SendOutcome::Unsent;

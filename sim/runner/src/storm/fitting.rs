@@ -142,6 +142,7 @@ impl StormConfig {
             },
             create_command: is_linearizable && protocol == ClientProtocol::Redis,
             loops: self.has_replicas(),
+            bugs: self.upgraded_hosts().is_none(),
         })
     }
 

@@ -60,6 +60,8 @@ pub(super) struct WantedAbilities {
     pub in_flight: u64,
     pub create_command: bool,
     pub loops: bool,
+    /// Whether the probes meet the version under test. A bug of a previous one is only a limit.
+    pub bugs: bool,
 }
 
 impl ServerAbilities {
@@ -96,6 +98,19 @@ struct Probe {
 }
 
 impl Probe {
+    const PLAIN: Probe = Probe {
+        abilities: ServerAbilities {
+            deletes: false,
+            value_size: 0,
+            in_flight: None,
+            create_with: None,
+            is_quiet_when_idle: false,
+        },
+        write_count: WRITE_COUNT,
+        delay_s: DELAYS_S[0],
+        doubts_deletes: false,
+    };
+
     fn with(self, deletes: bool, value_size: u64) -> Probe {
         Probe { abilities: ServerAbilities { deletes, value_size, ..self.abilities }, ..self }
     }
@@ -177,7 +192,7 @@ pub(super) fn probe_server(
         }
         Ok(run)
     };
-    let (mut report, working) = find_abilities(user_settings, wanted.in_flight, &mut run)?;
+    let (mut report, working) = find_abilities(user_settings, wanted, &mut run)?;
     if let Some(working) =
         working.filter(|_| wanted.create_command && !is_set(user_settings, "create_with"))
     {
@@ -199,9 +214,8 @@ pub(super) fn probe_server(
             report.abilities.is_quiet_when_idle = true;
         }
     }
-    // Setting both is the way to test a server that fails in a probe.
-    let is_load_given = is_set(user_settings, "deletes") && is_set(user_settings, "value_size");
-    report.failing_settings = crash_settings.filter(|_| !is_load_given).or(report.failing_settings);
+    let crash_settings = crash_settings.filter(|_| wanted.bugs && !is_load_given(user_settings));
+    report.failing_settings = crash_settings.or(report.failing_settings);
     report.failing_settings.iter_mut().for_each(|settings| settings.extend_from_slice(uncharged));
     Ok(report)
 }
@@ -215,20 +229,31 @@ pub(super) fn probe_new_version(
     new_version: &[(String, String)],
     abilities: ServerAbilities,
 ) -> Result<Option<Settings>, Error> {
-    let abilities = ServerAbilities { create_with: None, is_quiet_when_idle: false, ..abilities };
-    for delay_s in DELAYS_S {
-        let probe = Probe { abilities, write_count: WRITE_COUNT, delay_s, doubts_deletes: false };
+    if is_load_given(user_settings) {
+        return Ok(None);
+    }
+    let run = |probe: Probe| {
         let settings = [&probe.settings(), new_version].concat();
         let scenario = session.load_scenario(scenario, &[user_settings, &settings].concat())?;
         let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
-        if matches!(run.outcome.class, Some(FailureClass::Safety | FailureClass::Panic)) {
-            return Ok(Some(settings));
-        }
-        if unsuccessful_count(&run.outcome) == 0 {
-            break;
+        Ok::<_, Error>((run, settings))
+    };
+    for delay_s in DELAYS_S {
+        let plain = Probe { delay_s, ..Probe::PLAIN };
+        // The new version may start slowly, or only on the data of the previous one.
+        if has_passed(&run(plain)?.0) {
+            let (result, settings) = run(plain.with(abilities.deletes, abilities.value_size))?;
+            let class = result.outcome.class;
+            let is_bug = matches!(class, Some(FailureClass::Safety | FailureClass::Panic));
+            return Ok(is_bug.then_some(settings));
         }
     }
     Ok(None)
+}
+
+/// Setting both is the way to test a server that fails in a probe.
+fn is_load_given(user_settings: &[(String, String)]) -> bool {
+    is_set(user_settings, "deletes") && is_set(user_settings, "value_size")
 }
 
 /// What the user has set overrides the result, and may rule out what a probe would send.
@@ -254,19 +279,14 @@ fn find_create_command(
 /// Also returns the plainest probe, if the server is known to pass it.
 fn find_abilities(
     user_settings: &[(String, String)],
-    in_flight: u64,
+    wanted: WantedAbilities,
     mut run: impl FnMut(Probe) -> Result<OutcomeWithEvidence, Error>,
 ) -> Result<(ProbeReport, Option<Probe>), Error> {
     let mut report = ProbeReport::default();
-    let mut probe = Probe {
-        abilities: report.abilities,
-        write_count: WRITE_COUNT,
-        delay_s: DELAYS_S[0],
-        doubts_deletes: false,
-    };
+    let mut probe = Probe::PLAIN;
     let tries_deletes = !is_set(user_settings, "deletes");
     let value_sizes: &[u64] = if is_set(user_settings, "value_size") { &[] } else { &VALUE_SIZES };
-    let in_flight = (!is_set(user_settings, "in_flight")).then_some(in_flight);
+    let in_flight = (!is_set(user_settings, "in_flight")).then_some(wanted.in_flight);
     let all = probe
         .with(tries_deletes, value_sizes.first().copied().unwrap_or(0))
         .with_in_flight(in_flight);
@@ -294,7 +314,7 @@ fn find_abilities(
         // A server without deletes may seem to acknowledge one. It has a bug if it tells a delete
         // from an unknown command, and then serves the key again.
         let doubting = Probe { doubts_deletes: true, ..probe.with(true, 0) };
-        if has_lost_write(&result) && has_lost_write(&run(doubting)?) {
+        if wanted.bugs && has_lost_write(&result) && has_lost_write(&run(doubting)?) {
             report.failing_settings = Some(doubting.settings());
         }
         match describe_problem(&result, tolerated).filter(|_| report.failing_settings.is_none()) {
@@ -316,7 +336,8 @@ fn find_abilities(
     for &value_size in value_sizes {
         let tried = probe.with(false, value_size);
         let result = run(tried)?;
-        let is_bug = value_size == VALUE_SIZES[0]
+        let is_bug = wanted.bugs
+            && value_size == VALUE_SIZES[0]
             && matches!(result.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
             && describe_problem(&run(Probe { write_count: FEW_WRITES, ..tried })?, 0).is_none();
         report.failing_settings = report.failing_settings.or(is_bug.then(|| tried.settings()));

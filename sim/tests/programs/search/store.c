@@ -187,6 +187,7 @@ static void serve(int fd) {
 
 int main(int argc, char **argv) {
     flaw = argc > 1 ? argv[1] : "";
+    if (has("needs_old_data") && access("log", F_OK) != 0) return 1;
     recover();
     int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
     setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
