@@ -1,6 +1,7 @@
 //! Fills the host's disk, as another process might, leaving `leaves` bytes free. A write that needs
-//! more space fails with `StorageFull` and writes nothing. Overwriting in place needs no space, and
-//! the node can free space by removing or truncating files. The space is restored after `lasts`.
+//! more space fails with `StorageFull` and writes nothing. Overwriting in place needs no space
+//! without `copy_on_write`, and the node can free space by removing or truncating files. The space is
+//! restored after `lasts`.
 //!
 //! If faults overlap, the lowest limit applies, and each fault removes only its own. Each rejected
 //! write counts as an effect. So does each query of the free space that finds the disk more than half
@@ -24,9 +25,13 @@ host::settings! {
         /// Whether a node may exit because a write fails. Its supervisor then restarts it.
         may_exit: bool = "off";
         /// Whether the node is killed and restarted when the space returns, if it has used the
-        /// full disk. An operator does that for a server that stops serving but does not exit. With
-        /// `may_exit`, what the node prints about the error is then exempt from `never_printed`.
+        /// full disk, and so are the containers that share a volume with it. An operator does that for a
+        /// server that stops serving but does not exit. With `may_exit`, what the node prints about the
+        /// error is then exempt from `never_printed`.
         then_restart: bool = "off";
+        /// Whether every write needs a free block, as on Btrfs and ZFS. Otherwise a small append
+        /// succeeds as long as it fits into the last block of its file.
+        copy_on_write: bool = "off";
     }
 }
 
@@ -42,6 +47,9 @@ pub fn make_fault(p: DiskFullParams) -> impl Fault {
         detail,
         move |c, h| {
             c.fill_disk(h, p.leaves);
+            if p.copy_on_write {
+                c.require_space_for_all_writes(h);
+            }
             if p.may_exit {
                 c.excuse_exit_on_full_disk(h);
             }

@@ -75,35 +75,69 @@ fn a_search_can_lose_a_request_or_kill_its_server_silently() {
         "sleep 6; for _ in 1 2 3; do peer call api:80 && echo answered || echo broken; done";
     let services = [("api", "", "peer serve 0.0.0.0:80"), ("worker", "", calls)];
     let directory = write_services("deploy_calls", "", &services);
-    // The entries that the search copies. They fire after the calls.
-    let faults = "kind = 'connection_reset'; on = 'one'; when = '2500ms'; lasts = '1us'; [[fault]]; \
-        kind = 'power_loss'; on = 'one'; when = '2600ms'; lasts = '100ms'; [[fault]]; \
+    // The entries that the search copies, and a trigger that makes requests sites.
+    let faults = "kind = 'connection_reset'; on = 'one'; when = '1s'; lasts = '1us'; chance = '0.01%'; \
+        [[fault]]; kind = 'power_loss'; on = 'one'; when = '1s'; lasts = '100ms'; chance = '0.01%'; [[fault]]; \
         kind = 'pause'; on = 'there'; when.request = 'PUT'; lasts = '1us'";
     let counts = |logs: &str| {
         ["served", "answered", "broken"].map(|line| logs.matches(&format!("out | {line}")).count())
     };
     assert_under(&directory, faults, 0, &[]);
-    for (kind, site, expected) in [
-        ("connection_reset", "send a request to port 80 PUT job", [2, 2, 1]),
-        ("power_loss", "serve a request on port 80 PUT job", [1, 1, 0]),
-    ] {
+    let aim = |kind: &str, site| {
         let site = kernel::internal::SiteId::of(site);
-        let run = format!("run s.toml --logs --seed 0/1:{kind}@{site}.2");
-        let logs = assert_output(&directory, &run, 0, &[]);
-        assert_eq!(counts(&logs), expected, "{logs}");
+        let run = format!("run s.toml --logs --seed 0/1:{kind}@{site}.1");
+        counts(&assert_output(&directory, &run, 0, &[]))
+    };
+    // A service has no sites before its first message, so these hit the second call.
+    assert_eq!(aim("connection_reset", "send a request to port 80 PUT job"), [2, 2, 1]);
+    assert_eq!(aim("power_loss", "serve a request on port 80 PUT job")[1..], [1, 0]);
+}
+
+/// It stops serving for good once a write has failed.
+const GIVES_UP_ON_FULL_DISK: (&str, &str) = (
+    "tmpfs: /tmp, healthcheck: {test: test -e /tmp/up, interval: 2s}",
+    "touch /tmp/up; while echo x >> /v/log; do sleep 1; done; echo gave up; rm /tmp/up",
+);
+
+#[test]
+fn a_storm_fills_only_private_volumes_of_own_services() {
+    let (keys, script) = GIVES_UP_ON_FULL_DISK;
+    let keys = format!("volumes: ['v:/v'], {keys}");
+    let services = [
+        ("store", &*keys, script),
+        ("api", "volumes: ['shared:/v']", ""),
+        ("worker", "volumes: ['shared:/v']", ""),
+        ("replicas", "volumes: [/v], scale: 2", ""),
+    ];
+    let directory = write_services("deploy_full", "volumes: {v: {}, shared: {}}", &services);
+    assert_storm(&directory, &format!("{STORM} --seed 0 --set swarm.kinds_off=100%"), 0, &[]);
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    let entry = saved.split("[[fault]]\n").find(|it| it.contains("disk_full")).unwrap();
+    let keys: Vec<_> =
+        entry.lines().filter(|it| it.starts_with("on =") || it.starts_with("third_")).collect();
+    assert_eq!(keys, [r#"on = "{store}|{store}""#, r#"third_party = "0%""#]);
+    let fault = format!("{FULL_DISK}; {}", keys.join("; "));
+    assert_under(&directory, &fault, 0, &["gave up"]);
+    for exemption in ["fault_free", "third_party"] {
+        let run = format!("run s.toml --logs --set cluster.group.store.{exemption}=on");
+        let logs = assert_output(&directory, &run, 0, &["matched no host"]);
+        assert!(!logs.contains("gave up"), "{logs}");
     }
 }
 
+const FULL_DISK: &str = "kind = 'disk_full'; when = '1s'; lasts = '1500ms'; may_exit = true; then_restart = true; \
+     copy_on_write = true";
+
 #[test]
-fn only_the_volumes_of_own_services_fill_up() {
-    let services = [("api", "", ""), ("store", "volumes: ['v:/v']", "")];
-    let saved = |services| {
-        let directory = write_services("deploy_full", "volumes: {v: {}}", services);
-        assert_storm(&directory, &format!("{STORM} --seed 0"), 0, &[]);
-        fs::read_to_string(directory.join("s.toml")).unwrap()
-    };
-    assert!(saved(&services[..]).contains("kind = \"disk_full\"\non = \"{store}\""));
-    assert!(!saved(&services[..1]).contains("disk_full"));
+fn a_full_disk_ends_with_a_restart_of_all_that_share_it() {
+    let (keys, script) = GIVES_UP_ON_FULL_DISK;
+    let keys = format!("volumes: ['v:/v'], {keys}");
+    let services = [("api", "volumes: ['v:/v']", ""), ("worker", &*keys, script)];
+    let directory = write_services("deploy_full_shared", "volumes: {v: {}}", &services);
+    assert_under(&directory, &format!("{FULL_DISK}; on = '{{api}}'"), 0, &["gave up"]);
+    // The appends fit into the block that the file has.
+    let logs = assert_output(&directory, "run s.toml --logs --set copy_on_write=off", 0, &[]);
+    assert!(!logs.contains("gave up"), "{logs}");
 }
 
 /// A worker that stops for good after `tries` failed calls, a second apart.

@@ -108,7 +108,8 @@ impl ImageSettings {
     }
 
     /// The names of the volumes that other hosts may mount too.
-    pub(crate) fn shared_volumes(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn shared_volumes(&self) -> Vec<String> {
         volumes::shared_names(&self.volumes.0)
     }
 

@@ -258,15 +258,17 @@ impl Application {
         self.project.services.iter().flat_map(|it| &it.mounts).any(mounts::is_meant_to_last)
     }
 
-    /// The groups of the user's own servers that keep files outside their containers.
+    /// The groups of the user's own servers that have one replica, a volume, and a disk of their own.
     pub fn own_groups_with_files(&self) -> Vec<String> {
-        let own = self
-            .project
-            .services
-            .iter()
-            .filter(|it| !self.third_party_services.contains(&it.name) && !self.is_job(it));
-        let with_files = own.filter(|it| it.mounts.iter().any(mounts::is_meant_to_last));
-        with_files.map(|it| self.group_name(&it.name)).collect()
+        let has_own_files = |service: &&Service| {
+            !self.third_party_services.contains(&service.name)
+                && !self.is_job(service)
+                && service.replicas == 1
+                && service.mounts.iter().any(mounts::is_meant_to_last)
+                && self.image_settings(service).shared_volumes().is_empty()
+        };
+        let services = self.project.services.iter().filter(has_own_files);
+        services.map(|it| self.group_name(&it.name)).collect()
     }
 
     /// The longest that the files allow a service for a stop and a start.

@@ -46,8 +46,15 @@ pub(super) fn final_outages(application: &Application, load_end: Duration) -> [T
 /// Fills the disk of one of the user's services that has a volume, if there is one.
 pub(super) fn full_volume(application: &Application, load_end: Duration) -> Option<Table> {
     let groups = application.own_groups_with_files().into_iter().map(|it| format!("{{{it}}}"));
-    let groups = groups.collect::<Vec<_>>().join("|");
-    (!groups.is_empty()).then(|| full_disk(load_end).set("on", groups))
+    let mut groups: Vec<_> = groups.collect();
+    // Only a choice among hosts obeys a later `--set` of `fault_free` or `third_party`.
+    if groups.len() == 1 {
+        groups.extend_from_within(..);
+    }
+    let fault = full_disk(load_end).set("on", groups.join("|")).set("third_party", "0%");
+    // A client command writes too little to fill the last block of a log.
+    let fault = fault.set("lasts", "500ms..3s").set("copy_on_write", "on|on|on|off");
+    (!groups.is_empty()).then_some(fault)
 }
 
 /// The faults on the names of services.

@@ -71,7 +71,13 @@ impl Engine {
                 let mut hosts = select_hosts(&mut control, &history, sampled, event_host, spared);
                 // A random choice among names is no wish to hit an exempt host.
                 let is_random = self.config.entries_with_alternatives.contains(&sampled.origin.0);
-                hosts.retain(|host| !is_random || !control.world.supervisor.is_fault_free(*host));
+                let spares_third_party = self.config.fault_scopes[plan_entry].third_party.0 == 0;
+                let is_exempt = |host: usize| {
+                    control.world.supervisor.is_fault_free(host)
+                        || spares_third_party
+                            && control.world.env.faults.third_party_nodes.contains(host)
+                };
+                hosts.retain(|host| !is_random || !is_exempt(*host));
                 let trigger = match (&sampled.timing, event_host) {
                     _ if is_last => "end of the load".into(),
                     (

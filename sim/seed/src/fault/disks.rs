@@ -59,6 +59,12 @@ impl FaultControl<'_> {
         self.world.storage.disk_mut(host).announce_restart(self.plan_entry_index);
     }
 
+    /// Lets writes to allocated blocks fail too under this fault's `fill_disk`.
+    #[doc(hidden)]
+    pub fn require_space_for_all_writes(&mut self, host: usize) {
+        self.world.storage.disk_mut(host).require_space_for_all_writes(self.plan_entry_index);
+    }
+
     /// Undoes this fault's `fill_disk`.
     pub fn unfill_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).lift_space_limit(self.plan_entry_index);

@@ -149,13 +149,19 @@ impl FaultControl<'_> {
         self.add_effects(effects);
     }
 
-    /// Kills and starts the host's process, if this fault has had any effect. That is none itself.
+    /// Kills and starts the processes on the host's disk, if this fault has had any effect. That is none
+    /// itself.
     #[doc(hidden)]
     pub fn restart_if_affected(&mut self, host: usize) {
-        if self.world.env.faults.effect_count(self.plan_entry_index) > 0 {
-            self.world.env.hosts[host].keep_down(self.plan_entry_index);
-            self.world.crash_process(host);
-            self.boot(host);
+        if self.world.env.faults.effect_count(self.plan_entry_index) == 0 {
+            return;
+        }
+        for user in self.world.storage.hosts_on_disk_of(host) {
+            if user == host || self.is_running(user) && !self.is_fault_free(user) {
+                self.world.env.hosts[user].keep_down(self.plan_entry_index);
+                self.world.crash_process(user);
+                self.boot(user);
+            }
         }
     }
 

@@ -48,7 +48,8 @@ host::settings! {
         /// get as long again to recover, because a backoff can have grown that far. The clients slow
         /// down in a long one.
         extends_load: bool = "off";
-        /// The share of its firings in which `one`, `each` and `there` may select a `third_party` host.
+        /// The share of its firings in which `one`, `each` and `there` may select a `third_party` host. With
+        /// 0%, a choice such as `a|b` does not either.
         third_party: Ratio = "100%";
         /// Whether `one`, `each` and `there` select only hosts to which another node has connected, if
         /// there are any.

@@ -105,8 +105,10 @@ pub struct World {
 impl World {
     /// Whether the host has just met a full disk, after which it will be restarted.
     pub(crate) fn may_give_up_on_full_disk(&self, host: usize) -> bool {
+        // A shared disk records its errors for its owner.
+        let owner = self.storage.disk_owner_of(host);
         self.storage.disk(host).is_full_until_restart()
-            && self.env.hosts[host].has_recent_injected_error(self.now())
+            && self.env.hosts[owner].has_recent_injected_error(self.now())
     }
 
     /// Creates the world at time 0, when true wall time is `wall_base_ns`. Client hosts are up, and

@@ -65,6 +65,8 @@ pub(crate) struct HostDisk {
     limits_that_excuse_exits: ActiveFaultValues<()>,
     /// The limits that end with a restart of the node.
     limits_with_restart: ActiveFaultValues<()>,
+    /// The limits under which even a write to allocated blocks needs space.
+    limits_with_copy_on_write: ActiveFaultValues<()>,
     /// A copy of the files from the start of a fault, to be restored when it ends. Keyed by plan
     /// entry.
     pre_fault_copies: Vec<(usize, DiskImage)>,
@@ -116,6 +118,7 @@ impl HostDisk {
             capacity_limits: ActiveFaultValues::default(),
             limits_that_excuse_exits: ActiveFaultValues::default(),
             limits_with_restart: ActiveFaultValues::default(),
+            limits_with_copy_on_write: ActiveFaultValues::default(),
             pre_fault_copies: Vec::new(),
             active_wipes: ActiveFaultValues::default(),
             losses: DiskLosses::default(),

@@ -1,13 +1,13 @@
 //! The faults on a disk: when they begin and end, and what they do to reads, writes and syncs.
 //! `io_faults` decides which operations they hit. `plan_entry` is the index of the planned fault.
 
-use std::io::Result;
+use std::io::{ErrorKind, Result};
 use std::ops::Range;
 
 use filesystem::device::SharedFileSystem;
 use filesystem::extents::extents_of;
 use filesystem::latent::DeviceContents;
-use filesystem::{SECTOR_BYTES, SyncRequest, SyncScope};
+use filesystem::{PAGE_BYTES, SECTOR_BYTES, SyncRequest, SyncScope};
 use host::Rng;
 use host::unit::Size;
 
@@ -40,12 +40,17 @@ impl HostDisk {
         self.limits_with_restart.put(plan_entry, ());
     }
 
+    pub fn require_space_for_all_writes(&mut self, plan_entry: usize) {
+        self.limits_with_copy_on_write.put(plan_entry, ());
+    }
+
     pub fn is_full_until_restart(&self) -> bool {
         self.limits_with_restart.latest_plan_entry().is_some()
     }
 
     pub fn lift_space_limit(&mut self, plan_entry: usize) {
         self.limits_with_restart.take(plan_entry);
+        self.limits_with_copy_on_write.take(plan_entry);
         self.limits_that_excuse_exits.take(plan_entry);
         self.capacity_limits.take(plan_entry);
         self.apply_capacity_limits();
@@ -161,6 +166,12 @@ impl HostDisk {
 
     /// Fails if a fault rejects a write to the file.
     pub fn admit_write(&mut self, env: &mut Env, file: FileNo) -> Result<()> {
+        if self.limits_with_copy_on_write.latest_plan_entry().is_some()
+            && self.files().free_bytes() < PAGE_BYTES
+        {
+            self.count_failed_write(env, ErrorKind::StorageFull);
+            return Err(ErrorKind::StorageFull.into());
+        }
         self.io_faults.check_write(env, file, || name_of(&self.shared, file))
     }
 
