@@ -26,7 +26,7 @@ WAVETANK = os.environ.get("WAVETANK", str(ROOT / "target/release/wavetank"))
 # `seeds` runs plain seeds, and `search` also aims faults.
 ARMS = ["seeds", "search"]
 # By set of bugs: the CPU seconds of a search, and the number of searches.
-BUDGETS = {"tuned": (180, 3), "working": (180, 3), "untouched": (600, 2)}
+BUDGETS = {"tuned": (180, 3), "working": (180, 3), "untouched": (600, 1)}
 CONTROL_SECONDS = 180
 # The comparison of times leaves out the bugs that plain seeds find sooner than this.
 HARD_SECONDS = 30
