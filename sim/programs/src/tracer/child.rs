@@ -28,6 +28,7 @@ struct ChildSetup<'a> {
     inherited: RawFd,
     filter: &'a Filter,
     is_confined: bool,
+    simulator: c_long,
     failure: OnceLock<Failure>,
 }
 
@@ -43,6 +44,8 @@ pub fn spawn(directory: &CStr, inherited: BorrowedFd<'_>, filter: &Filter) -> io
         inherited: inherited.as_raw_fd(),
         filter,
         is_confined: is_confined(),
+        // SAFETY: it has no arguments.
+        simulator: unsafe { libc::syscall(libc::SYS_getpid) },
         failure: OnceLock::new(),
     };
     let mut stack = Vec::<u128>::with_capacity(SPAWN_STACK_BYTES / size_of::<u128>());
@@ -103,6 +106,11 @@ fn prepare(setup: &ChildSetup<'_>) -> Result<(), Failure> {
     // SAFETY: these are syscalls with integers, or with pointers to locals and to data that `spawn`
     // keeps alive.
     unsafe {
+        // `PTRACE_O_EXITKILL` holds only after the first stop. An orphan would stay stopped there.
+        check("follow the simulator's exit", libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
+        if libc::syscall(libc::SYS_getppid) != setup.simulator {
+            return Err(("start a program", io::Error::from_raw_os_error(libc::ESRCH)));
+        }
         check("start a session", libc::setsid())?;
         check("enter the project's directory", libc::chdir(setup.directory.as_ptr()))?;
         check("pass a file to a program", libc::dup2(setup.inherited, INHERITED_FD))?;
