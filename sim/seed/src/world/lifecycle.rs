@@ -261,16 +261,13 @@ impl World {
             return;
         }
         let stopped_by = state.stopping_plan_entry();
-        // A shared disk records its errors for its owner.
-        let disk_owner = &self.env.hosts[self.storage.disk_owner_of(host)];
-        let failure =
-            if [state, disk_owner].iter().any(|it| it.has_recent_injected_error(self.now())) {
-                NodeFailureCause::Injected
-            } else if self.storage.disk(host).losses().may_refuse_to_serve() {
-                NodeFailureCause::DamagedDisk
-            } else {
-                NodeFailureCause::Unexplained
-            };
+        let failure = if self.has_met_injected_error(host) {
+            NodeFailureCause::Injected
+        } else if self.storage.disk(host).losses().may_refuse_to_serve() {
+            NodeFailureCause::DamagedDisk
+        } else {
+            NodeFailureCause::Unexplained
+        };
         // The exit did not need the stalled thread. It is unrelated to the error, or else the program has
         // given up waiting for that thread, which a correct one may do.
         if error.is_some()

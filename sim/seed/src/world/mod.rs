@@ -103,12 +103,16 @@ pub struct World {
 }
 
 impl World {
+    /// Whether an injected error has just reached the host, or the disk that it shares.
+    pub(crate) fn has_met_injected_error(&self, host: usize) -> bool {
+        // A shared disk records its errors for its owner.
+        let hosts = [host, self.storage.disk_owner_of(host)];
+        hosts.into_iter().any(|it| self.env.hosts[it].has_recent_injected_error(self.now()))
+    }
+
     /// Whether the host has just met a full disk, after which it will be restarted.
     pub(crate) fn may_give_up_on_full_disk(&self, host: usize) -> bool {
-        // A shared disk records its errors for its owner.
-        let owner = self.storage.disk_owner_of(host);
-        self.storage.disk(host).is_full_until_restart()
-            && self.env.hosts[owner].has_recent_injected_error(self.now())
+        self.storage.disk(host).is_full_until_restart() && self.has_met_injected_error(host)
     }
 
     /// Creates the world at time 0, when true wall time is `wall_base_ns`. Client hosts are up, and
