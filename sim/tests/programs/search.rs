@@ -279,7 +279,7 @@ fn new_version_must_handle_what_the_previous_one_does() {
     for fixed_flaw in ["small_puts_only", "confirmed_delete_is_ignored", "large_value_traps"] {
         upgrade(fixed_flaw, "none").assert_exit_and_phrases(0, &["left out"]);
     }
-    upgrade("none", "needs_old_data").assert_exit_and_phrases(0, &[]);
+    upgrade("none", "needs_old_data").assert_exit_and_phrases(0, &["the probe of the new version"]);
     upgrade("none", "none").assert_exit_and_phrases(0, &[]);
 }
 

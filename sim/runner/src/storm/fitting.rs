@@ -91,14 +91,13 @@ impl StormConfig {
                 )?;
                 fitted.probe_report = ProbeReport { timing, ..report };
                 let new_version = fitted.without_previous_version();
-                let report = &mut fitted.probe_report;
-                if !new_version.is_empty() && report.failing_settings.is_none() {
-                    report.failing_settings = probe::probe_new_version(
+                if !new_version.is_empty() {
+                    probe::probe_new_version(
                         &built,
                         &name,
                         settings,
                         &[new_version, uncharged].concat(),
-                        report.abilities,
+                        &mut fitted.probe_report,
                     )?;
                 }
             }

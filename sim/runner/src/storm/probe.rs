@@ -169,6 +169,16 @@ fn crash_note(run: &OutcomeWithEvidence) -> Option<&String> {
     note.map(|note| &note.text)
 }
 
+/// Runs seed 0. Later settings override earlier ones.
+fn run_probe(
+    session: &Session,
+    scenario: &str,
+    settings: &[&[(String, String)]],
+) -> Result<OutcomeWithEvidence, Error> {
+    let scenario = session.load_scenario(scenario, &settings.concat())?;
+    run_seed_with_evidence(session, &scenario, &Options::seed(0), "")
+}
+
 /// Probes the server of a storm's scenario.
 pub(super) fn probe_server(
     session: &Session,
@@ -179,9 +189,7 @@ pub(super) fn probe_server(
 ) -> Result<ProbeReport, Error> {
     let mut crash_settings = None;
     let mut run = |probe: Probe| {
-        let scenario = session
-            .load_scenario(scenario, &[user_settings, &probe.settings(), uncharged].concat())?;
-        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
+        let run = run_probe(session, scenario, &[user_settings, &probe.settings(), uncharged])?;
         // A server may refuse or misread a request that it was not written for, but a crash is a bug.
         // A later probe is a simpler one. An unknown command, or more connections than the user has
         // asked for, may be beyond what the server was meant to survive.
@@ -204,9 +212,8 @@ pub(super) fn probe_server(
         let probe = Probe { abilities, write_count: FEW_WRITES, ..working };
         let inspected = [("workload.0.reads", "25%"), ("check.service_recovers", "on")];
         let inspected = inspected.map(|(key, value)| (key.into(), value.into()));
-        let settings = [user_settings, &probe.settings(), &inspected, uncharged].concat();
-        let scenario = session.load_scenario(scenario, &settings)?;
-        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
+        let settings = [user_settings, &probe.settings(), &inspected, uncharged];
+        let run = run_probe(session, scenario, &settings)?;
         if run.evidence.violation_kind.is_some_and(|kind| kind.code == ENDLESS_LOOP) {
             let text = "the search for endless loops, because a host keeps renaming files without any fault";
             report.omissions.push(text.into());
@@ -221,34 +228,35 @@ pub(super) fn probe_server(
 }
 
 /// The other probes have met only the previous version. The seeds send the new one what that handles,
-/// but few of them reach the limits. Returns the settings with which seed 0 fails, if it does.
+/// but few of them reach the limits. Adds what it finds to `report`.
 pub(super) fn probe_new_version(
     session: &Session,
     scenario: &str,
     user_settings: &[(String, String)],
     new_version: &[(String, String)],
-    abilities: ServerAbilities,
-) -> Result<Option<Settings>, Error> {
-    if is_load_given(user_settings) {
-        return Ok(None);
+    report: &mut ProbeReport,
+) -> Result<(), Error> {
+    if is_load_given(user_settings) || report.failing_settings.is_some() {
+        return Ok(());
     }
     let run = |probe: Probe| {
-        let settings = [&probe.settings(), new_version].concat();
-        let scenario = session.load_scenario(scenario, &[user_settings, &settings].concat())?;
-        let run = run_seed_with_evidence(session, &scenario, &Options::seed(0), "")?;
-        Ok::<_, Error>((run, settings))
+        run_probe(session, scenario, &[user_settings, &probe.settings(), new_version])
     };
     for delay_s in DELAYS_S {
         let plain = Probe { delay_s, ..Probe::PLAIN };
         // The new version may start slowly, or only on the data of the previous one.
-        if has_passed(&run(plain)?.0) {
-            let (result, settings) = run(plain.with(abilities.deletes, abilities.value_size))?;
-            let class = result.outcome.class;
+        if has_passed(&run(plain)?) {
+            let probe = plain.with(report.abilities.deletes, report.abilities.value_size);
+            let class = run(probe)?.outcome.class;
             let is_bug = matches!(class, Some(FailureClass::Safety | FailureClass::Panic));
-            return Ok(is_bug.then_some(settings));
+            report.failing_settings = is_bug.then(|| [&probe.settings(), new_version].concat());
+            return Ok(());
         }
     }
-    Ok(None)
+    let text =
+        "the probe of the new version, because it did not serve small values on an empty disk";
+    report.omissions.push(text.into());
+    Ok(())
 }
 
 /// Setting both is the way to test a server that fails in a probe.
