@@ -277,5 +277,9 @@ impl ViolationExplainer<'_> {
 
 /// Returns advice if `value` probably stands for a missing key, and an empty string otherwise.
 pub(super) fn absent_value_hint(value: &Datum) -> &'static str {
-    if looks_like_null(value) { " (if the key is missing, the client must print null)" } else { "" }
+    if looks_like_null(value) {
+        " (for a missing key, a client command must print null)"
+    } else {
+        ""
+    }
 }
