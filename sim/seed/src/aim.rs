@@ -181,6 +181,7 @@ impl AimedFault {
             } else {
                 entry.sample_target(rng)
             },
+            exemptions: entry.exemptions(),
             timing: Timing::Triggered { source, on: None, nth: self.nth, after },
             lasts,
             origin,

@@ -132,8 +132,6 @@ pub(crate) struct EngineConfig {
     pub fault_plan: Vec<(FaultPlanEntry, Arc<dyn Fault>)>,
     /// One for each entry of `fault_plan`.
     pub fault_scopes: Vec<FaultScope>,
-    /// The indices of the scenario's entries whose `on` has alternatives.
-    pub entries_with_alternatives: Vec<u64>,
     /// Empty, or one for each entry of `fault_plan`, whose own times then do not count.
     pub placements: Vec<Placement>,
     pub boot_phase_ns: Time,

@@ -125,6 +125,22 @@ fn a_storm_fills_only_private_volumes_of_own_services() {
     }
 }
 
+#[test]
+fn a_search_spares_exempt_hosts_in_a_choice_of_names() {
+    let (keys, script) = GIVES_UP_ON_FULL_DISK;
+    let keys = format!("volumes: ['v:/v'], {keys}");
+    let services = [("store", &*keys, script), ("api", "", "")];
+    let directory = write_services("deploy_aimed_choice", "volumes: {v: {}}", &services);
+    let fault = format!("{FULL_DISK}; on = '{{store}}|{{store}}'; chance = '0.01%'");
+    assert_under(&directory, &fault, 0, &[]);
+    let site = kernel::internal::SiteId::of("write v/log (append) in the first boot");
+    let run = format!("run s.toml --logs --seed 0/1:disk_full@{site}.1");
+    assert_output(&directory, &run, 0, &["gave up"]);
+    let exempt = format!("{run} --set cluster.group.store.fault_free=on");
+    let logs = assert_output(&directory, &exempt, 0, &["matched no host"]);
+    assert!(!logs.contains("gave up"), "{logs}");
+}
+
 const FULL_DISK: &str = "kind = 'disk_full'; when = '1s'; lasts = '1500ms'; may_exit = true; then_restart = true; \
      copy_on_write = true";
 

@@ -69,15 +69,11 @@ impl Engine {
             }
             FaultPlanEntry::Sampled(sampled) => {
                 let mut hosts = select_hosts(&mut control, &history, sampled, event_host, spared);
-                // A random choice among names is no wish to hit an exempt host.
-                let is_random = self.config.entries_with_alternatives.contains(&sampled.origin.0);
-                let spares_third_party = self.config.fault_scopes[plan_entry].third_party.0 == 0;
-                let is_exempt = |host: usize| {
-                    control.world.supervisor.is_fault_free(host)
-                        || spares_third_party
-                            && control.world.env.faults.third_party_nodes.contains(host)
-                };
-                hosts.retain(|host| !is_random || !is_exempt(*host));
+                let (exempt, world) = (sampled.exemptions, &control.world);
+                hosts.retain(|&host| {
+                    !(exempt.fault_free && world.supervisor.is_fault_free(host)
+                        || exempt.third_party && world.env.faults.third_party_nodes.contains(host))
+                });
                 let trigger = match (&sampled.timing, event_host) {
                     _ if is_last => "end of the load".into(),
                     (

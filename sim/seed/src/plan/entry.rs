@@ -84,10 +84,18 @@ pub(crate) struct DrawnFault {
     pub kind: String,
     pub params: Params,
     pub on: Selector,
+    pub exemptions: Exemptions,
     pub timing: Timing,
     pub lasts: Time,
     pub origin: (u64, u64),
     pub recurrence: Option<FaultRecurrence>,
+}
+
+/// The kinds of hosts that a fault spares even if its target names them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Exemptions {
+    pub fault_free: bool,
+    pub third_party: bool,
 }
 
 impl FaultEntry {
@@ -196,6 +204,15 @@ impl FaultEntry {
         }
     }
 
+    /// A random choice among names is no wish to hit an exempt host.
+    pub fn exemptions(&self) -> Exemptions {
+        let is_random = !self.alternative_targets.is_empty();
+        Exemptions {
+            fault_free: is_random,
+            third_party: is_random && self.scope.third_party.0 == 0,
+        }
+    }
+
     /// Picks one value for each parameter.
     pub fn sample_params(&self, rng: &mut Rng) -> Params {
         let sample =
@@ -224,6 +241,7 @@ impl FaultEntry {
                 kind: self.kind.clone(),
                 params: self.sample_params(&mut rng),
                 on: self.sample_target(&mut rng),
+                exemptions: self.exemptions(),
                 timing: self.timing.sample(&mut rng),
                 lasts: self.lasts.draw(&mut rng, swarm),
                 origin: (index, n),

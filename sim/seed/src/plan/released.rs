@@ -187,11 +187,18 @@ impl DrawnFault {
     pub fn from_released(fault: &PlannedFault, entries: &[FaultEntry]) -> DrawnFault {
         let PlannedFault { kind, params, on, when, lasts, origin, each } = fault.clone();
         let timing = Timing::from_released(&when, entries);
-        DrawnFault { kind, params, on, timing, lasts, origin, recurrence: each }
+        let mut of_kind = entries.iter().filter(|entry| entry.kind == kind);
+        let entry = match entries.get(origin.0 as usize) {
+            Some(entry) => Some(entry).filter(|entry| entry.kind == kind),
+            // An aimed fault has no entry of its own.
+            None => of_kind.find(|entry| entry.alternative_targets.contains(&on)),
+        };
+        let exemptions = entry.map(FaultEntry::exemptions).unwrap_or_default();
+        DrawnFault { kind, params, on, exemptions, timing, lasts, origin, recurrence: each }
     }
 
     pub fn to_released(&self) -> PlannedFault {
-        let DrawnFault { kind, params, on, timing, lasts, origin, recurrence } = self.clone();
+        let DrawnFault { kind, params, on, timing, lasts, origin, recurrence, .. } = self.clone();
         PlannedFault {
             kind,
             params,

@@ -169,10 +169,6 @@ pub(super) fn build_run_setup(
         prepare_rounds,
         load_clients,
         fault_plan,
-        entries_with_alternatives: (0..)
-            .zip(&details.faults)
-            .filter_map(|(index, entry)| (!entry.alternative_targets.is_empty()).then_some(index))
-            .collect(),
         fault_scopes: faults
             .iter()
             .map(|it| scope_of(details, it.kind_and_params().0, it.origin()))
