@@ -279,6 +279,12 @@ fn new_version_must_handle_what_the_previous_one_does() {
     for fixed_flaw in ["small_puts_only", "confirmed_delete_is_ignored", "large_value_traps"] {
         upgrade(fixed_flaw, "none").assert_exit_and_phrases(0, &["left out"]);
     }
+    for (old_flaw, code) in [("confirmed_delete_is_ignored", 1), ("large_value_traps", 3)] {
+        upgrade(old_flaw, old_flaw).assert_exit_and_phrases(code, &["failed in a probe"]);
+    }
+    upgrade("small_puts_only", "small_puts_only").assert_exit_and_phrases(0, &["left out"]);
+    let output = upgrade("none", "small_puts_only");
+    assert!(output.raw_text.contains("the new version's probe"), "{}", output.raw_text);
     upgrade("none", "needs_old_data").assert_exit_and_phrases(0, &["the probe of the new version"]);
     upgrade("none", "none").assert_exit_and_phrases(0, &[]);
 }

@@ -97,6 +97,7 @@ impl StormConfig {
                         &name,
                         settings,
                         &[new_version, uncharged].concat(),
+                        fitted.wanted_abilities()?,
                         &mut fitted.probe_report,
                     )?;
                 }

@@ -234,6 +234,7 @@ pub(super) fn probe_new_version(
     scenario: &str,
     user_settings: &[(String, String)],
     new_version: &[(String, String)],
+    wanted: WantedAbilities,
     report: &mut ProbeReport,
 ) -> Result<(), Error> {
     if is_load_given(user_settings) || report.failing_settings.is_some() {
@@ -245,13 +246,32 @@ pub(super) fn probe_new_version(
     for delay_s in DELAYS_S {
         let plain = Probe { delay_s, ..Probe::PLAIN };
         // The new version may start slowly, or only on the data of the previous one.
-        if has_passed(&run(plain)?) {
-            let probe = plain.with(report.abilities.deletes, report.abilities.value_size);
-            let class = run(probe)?.outcome.class;
-            let is_bug = matches!(class, Some(FailureClass::Safety | FailureClass::Panic));
-            report.failing_settings = is_bug.then(|| [&probe.settings(), new_version].concat());
+        let plain_run = run(plain)?;
+        if !has_passed(&plain_run) {
+            continue;
+        }
+        let probe = plain.with(report.abilities.deletes, report.abilities.value_size);
+        let result = run(probe)?;
+        if matches!(result.outcome.class, Some(FailureClass::Safety | FailureClass::Panic)) {
+            report.failing_settings = Some([&probe.settings(), new_version].concat());
             return Ok(());
         }
+        let problem = describe_problem(&result, unsuccessful_count(&plain_run.outcome));
+        let is_complete = report.abilities.deletes && report.abilities.value_size == VALUE_SIZES[0];
+        if problem.is_some() || !is_complete {
+            // A bug that both versions have must fail as it does without an upgrade.
+            let wanted =
+                WantedAbilities { create_command: false, loops: false, bugs: true, ..wanted };
+            let own = probe_server(session, scenario, user_settings, new_version, wanted)?;
+            report.failing_settings = own.failing_settings;
+        }
+        report.omissions.extend(problem.map(|problem| {
+            format!(
+                "a verdict on the new version's probe. The seeds send the deletes and values that the \
+                 previous version handles, but in the probe of the new one, {problem}"
+            )
+        }));
+        return Ok(());
     }
     let text =
         "the probe of the new version, because it did not serve small values on an empty disk";
