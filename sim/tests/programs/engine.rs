@@ -119,7 +119,7 @@ fn a_spared_container_does_not_spare_those_on_its_disk() {
         "storm --compose . --client true --calm --seeds 0..4 --duration 2s --save s.toml --set";
     for key in ["fault_free", "battery_backed"] {
         let spare_mock = format!("{storm} cluster.group.mock.{key}=true");
-        assert_storm(&directory, &spare_mock, 3, &["n1/store"]);
+        assert_storm(&directory, &spare_mock, 3, &["n1/store", "missing fsyncs in /volumes/"]);
         assert_storm(
             &directory,
             &format!("{spare_mock} cluster.group.store.battery_backed=true"),
