@@ -1,7 +1,8 @@
 //! A rolling restart, re-creation or upgrade, as a deployment tool performs it. Each selected host in
 //! turn is stopped gracefully, started again, and awaited until it is ready, or a job until it has
 //! completed. The fault ends by itself after the last host, or at the first that does not come back
-//! within `within`. It skips `fault_free` hosts. Each host that is started counts as an effect.
+//! within `within`. It skips `fault_free` hosts, except for the migration job of an upgrade. Each
+//! host that is started counts as an effect.
 //!
 //! Give it `extends_load` and a generous `lasts`, so that the clients run throughout.
 //!
@@ -9,7 +10,7 @@
 
 use std::time::Duration;
 
-use host::internal::services::Deployment;
+use host::internal::services::{Deployment, IncompleteUpgrade};
 use host::unit::{Ratio, nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
 
@@ -79,6 +80,27 @@ impl Progress {
 }
 
 impl RolloutParams {
+    /// A mock would lose its memory. A job has none to lose.
+    fn skips(&self, control: &FaultControl<'_>, host: usize) -> bool {
+        let is_migration = self.change == Change::Upgrade && control.is_awaited_job(host);
+        control.is_fault_free(host) && !is_migration
+    }
+
+    /// Records the hosts that an upgrade has left at their previous version.
+    fn report_upgrade(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
+        let (reached, rest) = self.split(control, hosts);
+        let skipped: Vec<_> = hosts.iter().copied().filter(|it| self.skips(control, *it)).collect();
+        let is_left = |it: &usize| !control.deployment(*it).is_upgraded && !skipped.contains(it);
+        if skipped.len() == hosts.len() {
+            control.note_incomplete_upgrade(IncompleteUpgrade::AllExempt);
+        } else if reached.iter().any(is_left) {
+            control.note_incomplete_upgrade(IncompleteUpgrade::EndedEarly);
+        } else {
+            control.note_mixed_versions(rest);
+        }
+        skipped.into_iter().for_each(|host| control.note_exempt_from_upgrade(host));
+    }
+
     /// Splits the hosts into those that the rollout is meant to reach, and the rest.
     fn split<'a>(
         &self,
@@ -86,7 +108,7 @@ impl RolloutParams {
         hosts: &'a [usize],
     ) -> (&'a [usize], &'a [usize]) {
         let changed: Vec<_> =
-            (0..hosts.len()).filter(|index| !control.is_fault_free(hosts[*index])).collect();
+            (0..hosts.len()).filter(|index| !self.skips(control, hosts[*index])).collect();
         if changed.len() < 2 || self.stops_at >= ALL {
             return (hosts, &[]);
         }
@@ -128,8 +150,7 @@ impl Fault for RolloutParams {
         let enter = |stage| Progress { stage, poll_count: 0, ..progress };
         let poll = Progress { poll_count: progress.poll_count + 1, ..progress };
         let (delay_ns, next) = match progress.stage {
-            // A mock would lose its memory.
-            Stage::Stop if control.is_fault_free(host) => (1, enter(Stage::AwaitReady)),
+            Stage::Stop if self.skips(control, host) => (1, enter(Stage::AwaitReady)),
             Stage::Stop => {
                 control.rouse_clients();
                 control.stop(host);
@@ -146,11 +167,7 @@ impl Fault for RolloutParams {
                 (POLL_INTERVAL_NS, enter(Stage::AwaitReady))
             }
             Stage::AwaitReady if control.has_started_up(host) => {
-                let (reached, rest) = self.split(control, hosts);
-                if progress.index + 1 == reached.len() {
-                    if self.change == Change::Upgrade {
-                        control.note_mixed_versions(rest);
-                    }
+                if progress.index + 1 == self.split(control, hosts).0.len() {
                     return control.finish();
                 }
                 control.rouse_clients();
@@ -168,10 +185,8 @@ impl Fault for RolloutParams {
 
     fn end(&self, control: &mut FaultControl<'_>, hosts: &[usize]) {
         hosts.iter().for_each(|host| control.boot(*host));
-        let is_left =
-            |host: &usize| !control.deployment(*host).is_upgraded && !control.is_fault_free(*host);
-        if self.change == Change::Upgrade && self.split(control, hosts).0.iter().any(is_left) {
-            control.leave_untested("the upgrade ended before it had reached all hosts");
+        if self.change == Change::Upgrade {
+            self.report_upgrade(control, hosts);
         }
         control.emit_fault_ended("rollout", &hosts[..1]);
     }

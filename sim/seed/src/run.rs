@@ -14,6 +14,7 @@ pub(crate) mod setup;
 pub(crate) mod simulate;
 mod third_party;
 mod tokio_rng;
+mod upgrade;
 mod verdict;
 
 use std::sync::Arc;

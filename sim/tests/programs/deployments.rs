@@ -386,6 +386,42 @@ fn an_upgrade_that_compose_would_give_up_on_fails() {
 }
 
 #[test]
+fn an_upgrade_runs_a_fault_free_migration_and_names_what_it_skips() {
+    let waits = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    for (migrate, upgraded, exempt, code, text) in [
+        ("mkdir /v/old; exit", &["api", "mock"][..], "migrate", 3, "n1/migrate gave up"),
+        ("exit", &["api", "mock"], "mock", 0, "the new version of n3/mock"),
+        ("exit", &["mock"], "mock", 6, "only `fault_free` hosts"),
+    ] {
+        let services =
+            [("migrate", "volumes: ['v:/v']", migrate), ("api", waits, ""), ("mock", "", "")];
+        let directory = write_services("deploy_exempt", "volumes: {v: {}}", &services);
+        // `--previous` applies to all services with the same image.
+        let compose = fs::read_to_string(directory.join("compose.yaml")).unwrap();
+        let compose = compose.replace("mock: {image: test", "mock: {image: images/test.tar");
+        fs::write(directory.join("compose.yaml"), compose).unwrap();
+        let previous = upgraded.iter().map(|name| format!("--previous {name}=images/test.tar "));
+        let previous: String = previous.collect();
+        let exempt = format!("--set stops_at=100% cluster.group.{exempt}.fault_free=on");
+        let storm = format!("{STORM} --calm --final-fault none --seed 0 {previous}{exempt}");
+        assert_storm(&directory, &storm, code, &[text]);
+    }
+}
+
+#[test]
+fn a_slow_upgrade_names_the_keys_that_complete_it() {
+    let migrate = "if test -e /v/old; then sleep 150; fi; touch /v/old; exit";
+    let waits = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    let services = [("migrate", "volumes: ['v:/v']", migrate), ("api", waits, "")];
+    let directory = write_services("deploy_slow_upgrade", "volumes: {v: {}}", &services);
+    let storm = format!("{STORM} --calm --final-fault none --seed 0 --previous images/test.tar");
+    let storm = format!("{storm} --set settle=4min fault.0.stops_at=");
+    assert_storm(&directory, &format!("{storm}50%"), 0, &["fault.0.stops_at=100%"]);
+    assert_storm(&directory, &format!("{storm}100%"), 6, &["fault.0.within"]);
+    assert_storm(&directory, &format!("{storm}100% fault.0.within=5min"), 0, &[]);
+}
+
+#[test]
 fn a_fault_that_would_keep_its_phase_from_ending_is_refused() {
     let directory = write_services("deploy_endless", "", &[("a", "", "")]);
     for key in ["during = 'boot'", "extends_load = true"] {

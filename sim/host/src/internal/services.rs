@@ -52,6 +52,17 @@ pub struct Deployment {
     pub is_upgraded: bool,
 }
 
+/// Why an upgrade has not reached the hosts that it was meant to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncompleteUpgrade {
+    /// A host took too long, or the load ended.
+    EndedEarly,
+    /// All its hosts are `fault_free`.
+    AllExempt,
+    /// It was due while a program had stopped the faults.
+    FaultsStopped,
+}
+
 /// The simulator's supervision of a host, as the host's programs see it.
 pub trait Supervision {
     /// What the host has to run in this boot.

@@ -4,6 +4,7 @@
 //! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
 //! them.
 
+use host::internal::services::IncompleteUpgrade;
 use host::unit::show_millis;
 
 use super::placement::{current_leader, reported_leader};
@@ -51,7 +52,7 @@ impl Engine {
         let key = fault_stream_key(plan);
         let mut control = FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_BEGIN);
         if is_paused && is_upgrade {
-            control.leave_untested("the upgrade was due while a program had stopped the faults");
+            control.note_incomplete_upgrade(IncompleteUpgrade::FaultsStopped);
         }
         let (mut hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {

@@ -1,8 +1,9 @@
 //! Fault actions that replace a host's program, and wait for the new one.
 
-use host::internal::services::Deployment;
+use host::internal::services::{Deployment, IncompleteUpgrade};
 
 use super::control::FaultControl;
+use crate::evidence::NoteKind;
 
 #[doc(hidden)]
 impl FaultControl<'_> {
@@ -36,8 +37,16 @@ impl FaultControl<'_> {
     }
 
     /// Makes the run vacuous, unless it fails.
-    pub fn leave_untested(&mut self, why: &str) {
-        self.world.run_status.untested_reasons.push(why.into());
+    pub fn note_incomplete_upgrade(&mut self, why: IncompleteUpgrade) {
+        self.world.run_status.incomplete_upgrade = Some(why);
+    }
+
+    /// Records that an upgrade has skipped the host, because it is `fault_free`.
+    pub fn note_exempt_from_upgrade(&mut self, host: usize) {
+        let name = self.world.env.hosts[host].name().to_string();
+        let text =
+            format!("the new version of {name}, which is `fault_free` and keeps its previous one");
+        self.world.env.add_note(&name, NoteKind::Unchecked, &text, None);
     }
 
     /// Records that an upgrade has left these hosts at their previous version on purpose.
@@ -48,5 +57,10 @@ impl FaultControl<'_> {
 
     pub fn is_fault_free(&self, host: usize) -> bool {
         self.world.supervisor.is_fault_free(host)
+    }
+
+    /// Whether others wait for the host to complete, as for a migration.
+    pub fn is_awaited_job(&self, host: usize) -> bool {
+        self.world.supervisor.is_awaited_job(host)
     }
 }

@@ -208,7 +208,8 @@ impl FaultEntry {
     pub fn exemptions(&self) -> Exemptions {
         let is_random = !self.alternative_targets.is_empty();
         Exemptions {
-            fault_free: is_random,
+            // A rollout skips them itself, and reports that.
+            fault_free: is_random && self.kind != super::ROLLOUT_KIND,
             third_party: is_random && self.scope.third_party.0 == 0,
         }
     }

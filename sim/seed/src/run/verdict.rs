@@ -11,8 +11,7 @@ use super::bounds::{Measured, check_bounds};
 use super::fault_effects::MISSED_CLOCK_FAULT;
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
-use super::{fault_effects, first_failure, third_party};
-use crate::Time;
+use super::{fault_effects, first_failure, third_party, upgrade};
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
@@ -91,7 +90,7 @@ pub(super) fn build_outcome(
         (None, Some(deciding)) => evidence.failed_at(deciding.at_ns),
         (None, None) => virtual_ns,
     });
-    evidence.notes.extend(mixed_versions_note(&world, failed_at));
+    evidence.notes.extend(upgrade::mixed_versions_note(scenario, &world, failed_at));
     evidence.notes.extend(world.run_status.warnings.iter().cloned());
     if class == Some(FailureClass::Liveness) {
         evidence.notes.extend(world.env.blocked_threads.take());
@@ -240,8 +239,8 @@ fn collect_evidence(
     (world, history, report): (&World, &mut History, &EngineReport),
 ) -> CheckEvidence {
     let mut evidence = history.collect_evidence(world);
-    let untested = report.untested_reasons.iter().chain(&world.run_status.untested_reasons);
-    evidence.vacuity_reasons.extend(untested.cloned());
+    evidence.vacuity_reasons.extend(report.untested_reasons.iter().cloned());
+    evidence.vacuity_reasons.extend(upgrade::vacuity_reason(scenario, world));
     evidence.notes.splice(..0, world.env.notes.iter().cloned());
     evidence.notes.extend(fault_effects::madsim_notes(world));
     if world.madsim_usage.has_missed_scripted_fault() {
@@ -365,24 +364,4 @@ fn evaluate_symptoms(
         Ok(SymptomResult { symptom: text.clone(), value, holds })
     };
     shows.symptoms.iter().map(evaluate).collect()
-}
-
-/// Says that an upgrade has stopped halfway, unless the run had failed by then.
-fn mixed_versions_note(world: &crate::world::World, failed_at: Option<Time>) -> Option<RunNote> {
-    let left_behind = world.run_status.hosts_left_behind.iter();
-    let left_behind = left_behind.filter(|(_, since)| failed_at.is_none_or(|at| at >= *since));
-    let names = left_behind.map(|(host, _)| world.env.hosts[*host].name());
-    let names = names.collect::<Vec<_>>().join(" ");
-    let (kind, text) = if failed_at.is_some() {
-        let text = format!(
-            "the upgrade had stopped halfway, with the previous version still on {names}; if the \
-             versions need not work together, `--set stops_at=100%` completes every upgrade"
-        );
-        (NoteKind::Hint, text)
-    } else {
-        let text = "the new version on the last hosts, in a seed whose upgrade stops halfway \
-                    (`--set stops_at=100%` completes every upgrade)";
-        (NoteKind::Unchecked, text.into())
-    };
-    (!names.is_empty()).then(|| RunNote::new(kind, world.now(), "", text))
 }

@@ -9,8 +9,7 @@ use crate::evidence::RunNote;
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
 pub(crate) struct RunStatus {
-    /// What the faults have left untested.
-    pub untested_reasons: Vec<String>,
+    pub incomplete_upgrade: Option<host::internal::services::IncompleteUpgrade>,
     /// What makes the verdict less certain.
     pub warnings: Vec<RunNote>,
     /// The hosts that an upgrade has stopped short of, and since when.

@@ -127,6 +127,10 @@ impl Supervisor {
         service.has_completed || is_up && is_ready && !service.is_awaited_job
     }
 
+    pub fn is_awaited_job(&self, host: usize) -> bool {
+        self.services.get(host).is_some_and(|it| it.is_awaited_job)
+    }
+
     /// Whether the host is a job that an upgrade has started again, and that has not completed.
     pub fn is_migrating(&self, host: usize) -> bool {
         self.services
