@@ -2,7 +2,9 @@
 
 import json
 import os
+import signal
 import threading
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -12,7 +14,10 @@ import web
 DIRECTORY = os.environ.get("DATA", "/data")
 PATH = f"{DIRECTORY}/journal.jsonl"
 STATE_PATH = f"{DIRECTORY}/state.json"
+PID_PATH = f"{DIRECTORY}/archive.pid"
+MAX_AGE_SECONDS = 300
 lock = threading.Lock()
+seen: set[tuple[str, str]] = set()
 
 
 def contents() -> bytes:
@@ -39,6 +44,7 @@ class Journal:
     def __init__(self) -> None:
         self.file: int | None = None
         self.size = 0
+        self.error: str | None = None
 
     def open(self) -> int:
         """Runs at the first append, so that the service can start on a full disk."""
@@ -58,6 +64,17 @@ class Journal:
         return self.file
 
     def append(self, data: bytes) -> None:
+        if self.error:
+            raise OSError(self.error)
+        try:
+            self.write(data)
+        except OSError as error:
+            # Otherwise the next append tries the disk again.
+            if bugs.KEEP_WRITE_ERROR:
+                self.error = str(error)
+            raise
+
+    def write(self, data: bytes) -> None:
         file = self.open()
         # A failed append or a crash can leave half a line, which would swallow the next record.
         if not bugs.KEEP_TORN_TAIL and os.fstat(file).st_size != self.size:
@@ -65,7 +82,8 @@ class Journal:
         written = 0
         while written < len(data):
             written += os.write(file, data[written:])
-        os.fsync(file)
+        if not bugs.SKIP_SYNC:
+            os.fsync(file)
         self.size += len(data)
 
 
@@ -93,6 +111,13 @@ journal = Journal()
 tally = Tally()
 
 
+def unwrap(delivery: dict[str, Any]) -> list[str]:
+    """Refuses an old delivery, which could be a replay."""
+    if time.time() - delivery["stamp"] > MAX_AGE_SECONDS:
+        raise PermissionError("the delivery is too old")
+    return list(delivery["values"])
+
+
 def route(method: str, path: str, body: Any) -> object:
     if (method, path) == ("GET", "/tally"):
         return tally.read()
@@ -102,11 +127,34 @@ def route(method: str, path: str, body: Any) -> object:
     with lock:
         if method == "GET":
             return read(key)
+        if bugs.STAMP_ONCE and key == "orders":
+            body = unwrap(body)
+        if bugs.MARK_SEEN_FIRST:
+            body = [value for value in body if (key, value) not in seen]
+            seen.update((key, value) for value in body)
         journal.append("".join(json.dumps({"key": key, "value": value}) + "\n" for value in body).encode())
         tally.add(len(body))
     return "stored"
 
 
+def remove_pid_file_and_exit(*_: object) -> None:
+    with suppress(OSError):
+        os.remove(PID_PATH)
+    os._exit(0)
+
+
+def claim_pid_file() -> None:
+    with suppress(OSError, ValueError), open(PID_PATH) as file:
+        pid = int(file.read())
+        os.kill(pid, 0)  # Fails unless a process has this number.
+        raise SystemExit(f"process {pid} holds {PID_PATH}")
+    signal.signal(signal.SIGTERM, remove_pid_file_and_exit)
+    with suppress(OSError), open(PID_PATH, "w") as file:
+        file.write(str(os.getpid()))
+
+
 if __name__ == "__main__":
     web.exit_on_sigterm()
+    if bugs.TRUST_PID_FILE:
+        claim_pid_file()
     web.serve("archive", route)

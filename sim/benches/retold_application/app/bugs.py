@@ -5,7 +5,8 @@ import os
 BUG = os.environ.get("BUG", "none")
 FIRST_SET = {"alder", "birch", "cedar", "elm", "fir", "hazel", "larch", "maple"}
 SECOND_SET = {"oak", "pine", "rowan", "spruce", "teak", "walnut", "willow", "yew"}
-if BUG not in {"none", *FIRST_SET, *SECOND_SET}:
+THIRD_SET = {"ash", "beech", "holly", "juniper", "linden", "olive", "poplar", "sorrel"}
+if BUG not in {"none", *FIRST_SET, *SECOND_SET, *THIRD_SET}:
     raise SystemExit(f"unknown BUG: {BUG}")
 
 LEAK_POOL_SLOT = BUG == "alder"
@@ -25,3 +26,12 @@ WAIT_FOREVER = BUG == "teak"
 CHECKPOINT_APART = BUG == "walnut"
 IGNORE_STATUS = BUG == "willow"
 DROP_UPSTREAM = BUG == "yew"
+
+TRUST_PID_FILE = BUG == "ash"
+SKIP_SYNC = BUG == "beech"
+MARK_SEEN_FIRST = BUG == "holly"
+SELECT_ONCE = BUG == "juniper"
+KEEP_WRITE_ERROR = BUG == "linden"
+STAMP_ONCE = BUG == "olive"
+REUSE_AFTER_TIMEOUT = BUG == "poplar"
+MIGRATE_PIECEMEAL = BUG == "sorrel"

@@ -2,12 +2,17 @@
 
 import io
 import socket
+import threading
+import time
+from contextlib import suppress
 from typing import Any
 
 import bugs
 import web
 
 TIMEOUT = 5
+PING_SECONDS = 10
+DATABASE = "1"
 # A script, so that the list and its counter change together.
 SCRIPT = "redis.call('RPUSH', KEYS[1], ARGV[1]) return redis.call('INCR', KEYS[2])"
 
@@ -33,10 +38,70 @@ def parse(stream: io.BufferedIOBase) -> Any:
     return text
 
 
+def encode(words: tuple[str, ...]) -> bytes:
+    return (f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)).encode()
+
+
+class Replies(io.RawIOBase):
+    """What Redis sends. Unlike the result of makefile, it can be read again after a timeout."""
+
+    def __init__(self, server: socket.socket) -> None:
+        self.server = server
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self.server.recv_into(buffer)
+
+
+class Session:
+    """One lasting connection for all commands."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.link: tuple[socket.socket, io.BufferedIOBase] | None = None
+        self.selected = False
+        threading.Thread(target=self.keep_alive, daemon=True).start()
+
+    def keep_alive(self) -> None:
+        # Redis closes a connection that is idle for 30 s.
+        while True:
+            time.sleep(PING_SECONDS)
+            with suppress(OSError, RedisError):
+                self.send(("PING",))
+
+    def exchange(self, words: tuple[str, ...]) -> Any:
+        if self.link is None:
+            server = socket.create_connection(web.address("redis", 6379), TIMEOUT)
+            self.link = server, io.BufferedReader(Replies(server))
+        server, stream = self.link
+        try:
+            server.sendall(encode(words))
+            return parse(stream)
+        except OSError as error:
+            if not (bugs.REUSE_AFTER_TIMEOUT and isinstance(error, TimeoutError)):
+                self.link = None
+                server.close()
+            raise
+
+    def send(self, words: tuple[str, ...]) -> Any:
+        with self.lock:
+            if bugs.SELECT_ONCE and not self.selected:
+                self.exchange(("SELECT", DATABASE))
+                self.selected = True
+            return self.exchange(words)
+
+
+session = Session() if bugs.SELECT_ONCE or bugs.REUSE_AFTER_TIMEOUT else None
+
+
 def send(words: tuple[str, ...]) -> Any:
-    command = f"*{len(words)}\r\n" + "".join(f"${len(word.encode())}\r\n{word}\r\n" for word in words)
+    if session:
+        return session.send(words)
+    # A connection for each command carries nothing over from the last one.
     with socket.create_connection(web.address("redis", 6379), TIMEOUT) as server, server.makefile("rb") as stream:
-        server.sendall(command.encode())
+        server.sendall(encode(words))
         return parse(stream)
 
 

@@ -111,6 +111,18 @@ def apply_migrations(cursor: Cursor) -> None:
             cursor.execute(statement)
 
 
+def migrate_piecemeal(connection: Connection) -> None:
+    cursor = connection.cursor()
+    cursor.execute("CREATE TABLE IF NOT EXISTS migrations (number int PRIMARY KEY)")
+    cursor.execute("SELECT count(*) FROM migrations")
+    (done,) = cursor.fetchone()
+    for statement in MIGRATIONS[done:]:
+        cursor.execute(statement)
+        connection.commit()
+    cursor.execute("INSERT INTO migrations SELECT generate_series(%s, %s)", [done, len(MIGRATIONS) - 1])
+    connection.commit()
+
+
 def migrate_under_row_lock(connection: Connection) -> None:
     cursor = connection.cursor()
     cursor.execute("CREATE TABLE IF NOT EXISTS migration_lock (id int PRIMARY KEY)")
@@ -136,6 +148,8 @@ def migrate() -> None:
             with closing(connect()) as connection:
                 if bugs.LOCK_WITH_ROW:
                     migrate_under_row_lock(connection)
+                elif bugs.MIGRATE_PIECEMEAL:
+                    migrate_piecemeal(connection)
                 else:
                     # This lock ends with its holder.
                     cursor = connection.cursor()

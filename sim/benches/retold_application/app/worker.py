@@ -14,10 +14,10 @@ from psycopg2.extensions import cursor as Cursor  # type: ignore[import-untyped]
 MAX_ATTEMPTS = 3
 
 
-def post(values: list[str]) -> bool:
+def post(body: object) -> bool:
     timeout = None if bugs.WAIT_FOREVER else 3
     try:
-        web.request(web.address("archive", 8000), "POST", "/orders", values, timeout)
+        web.request(web.address("archive", 8000), "POST", "/orders", body, timeout)
     except OSError as error:
         web.log(f"webhook: {error!r}")
         return False
@@ -31,8 +31,9 @@ def deliver(values: list[str]) -> bool:
                 return True
             time.sleep(attempt * attempt)
         return False
+    body = {"stamp": time.time(), "values": values} if bugs.STAMP_ONCE else values
     # The archive ignores repeats, so trying again is safe.
-    while not post(values):
+    while not post(body):
         time.sleep(1)
     return True
 
