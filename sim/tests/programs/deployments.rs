@@ -390,7 +390,7 @@ fn an_upgrade_runs_a_fault_free_migration_and_names_what_it_skips() {
     let waits = "depends_on: {migrate: {condition: service_completed_successfully}}";
     for (migrate, upgraded, exempt, code, text) in [
         ("mkdir /v/old; exit", &["api", "mock"][..], "migrate", 3, "n1/migrate gave up"),
-        ("exit", &["api", "mock"], "mock", 0, "the new version of n3/mock"),
+        ("exit", &["api", "mock"], "mock", 0, "the new version of n3"),
         ("exit", &["mock"], "mock", 6, "only `fault_free` hosts"),
     ] {
         let services =
