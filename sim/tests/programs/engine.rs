@@ -108,6 +108,7 @@ fn the_first_container_to_start_finds_the_files_of_a_later_one() {
 }
 
 #[test]
+#[ignore = "slow tier"]
 fn a_spared_container_does_not_spare_those_on_its_disk() {
     let store = "if test -e /app/marker; then grep data /app/unsynced; grep data /v/shared; fi
         touch /app/marker; sleep 6; echo data > /app/unsynced; echo data > /v/shared";
