@@ -120,7 +120,7 @@ fn a_spared_container_does_not_spare_those_on_its_disk() {
         "storm --compose . --client true --calm --seeds 0..4 --duration 2s --save s.toml --set";
     for key in ["fault_free", "battery_backed"] {
         let spare_mock = format!("{storm} cluster.group.mock.{key}=true");
-        assert_storm(&directory, &spare_mock, 3, &["n1/store", "missing fsyncs in /volumes/"]);
+        assert_storm(&directory, &spare_mock, 3, &["n1/store"]);
         assert_storm(
             &directory,
             &format!("{spare_mock} cluster.group.store.battery_backed=true"),
@@ -128,6 +128,57 @@ fn a_spared_container_does_not_spare_those_on_its_disk() {
             &[],
         );
     }
+}
+
+/// Cuts the power of `api`, which shares a directory with the `fault_free` host `mock`.
+#[track_caller]
+fn assert_after_power_loss(name: &str, api: &str, mock: (&str, &str), code: i32, text: &str) {
+    let services = [("api", "volumes: ['./files:/v']", api), ("mock", mock.0, mock.1)];
+    let directory = write_services(name, "", &services);
+    fs::create_dir_all(directory.join("files/inner/deep")).unwrap();
+    fs::write(directory.join("files/inner/given"), "given\n").unwrap();
+    assert_storm(&directory, CALM, 0, &[]);
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    let fault = "[[fault]]\nkind = 'power_loss'\non = '{api}'\nwhen = '2s'\nlasts = '100ms'";
+    fs::write(directory.join("s.toml"), format!("{saved}\n{fault}")).unwrap();
+    // A power loss may also keep everything.
+    let seeds = if code == 0 { "0..2" } else { "0..4" };
+    let exempt = "--set cluster.group.mock.fault_free=on";
+    assert_storm(
+        &directory,
+        &format!("sweep s.toml --seeds {seeds} --jobs 1 {exempt}"),
+        code,
+        &[text],
+    );
+}
+
+/// Writes /v/data in the load, and needs it after a restart.
+fn writer(then: &str) -> String {
+    format!(
+        "if test -e /app/marker; then grep saved /v/data; exec sleep 9999; fi
+         touch /app/marker /v/data; sleep 6; echo saved > /v/data; {then}"
+    )
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_mock_does_not_hide_a_missing_fsync_in_a_volume_that_it_mounts() {
+    for keys in ["volumes: ['./files:/v:ro']", "volumes: ['.:/src'], working_dir: /src/files"] {
+        let mock = (keys, "ls > /dev/null");
+        assert_after_power_loss("engine_mounted", &writer(""), mock, 3, "n1/api gave up");
+        assert_after_power_loss("engine_mounted", &writer("sync /v/data"), mock, 0, "PASS");
+    }
+}
+
+#[test]
+fn a_mock_keeps_what_it_has_opened_and_changed_when_its_neighbour_loses_power() {
+    let keys = "volumes: ['./files:/v', './files/inner:/i:ro'], working_dir: /v/inner/deep";
+    let script =
+        "sleep 6.5; exec 3< /v/data; mkdir /v/new; echo mine > /v/new/log; mv /v/new/log here
+        sleep 3; grep saved <&3; grep saved /v/data; grep mine here; grep given /i/given
+        not test -e /v/new/log; test $(pwd -P) = /v/inner/deep";
+    let unchecked = "missing fsyncs of /volumes/";
+    assert_after_power_loss("engine_opened", &writer(""), (keys, script), 0, unchecked);
 }
 
 #[test]

@@ -105,13 +105,13 @@ impl FileSystem {
         self.delete_if_unused(inode);
     }
 
-    fn change_both_trees(&mut self, change: impl Fn(&mut Tree)) {
+    pub(super) fn change_both_trees(&mut self, change: impl Fn(&mut Tree)) {
         change(&mut self.cached);
         self.persistence.iter_mut().for_each(|persistence| change(&mut persistence.durable));
     }
 
     /// A recording has no step for these changes. It can only begin while nothing is pending.
-    fn restart_recording_if_clean(&mut self) {
+    pub(super) fn restart_recording_if_clean(&mut self) {
         if self.recording.is_some() && !self.has_unsynced() {
             self.recording = Some(Recording::new(self.cached.clone()));
         }

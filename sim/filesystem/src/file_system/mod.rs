@@ -8,6 +8,7 @@ mod durability;
 pub mod flat;
 mod invariants;
 mod names;
+mod partial_loss;
 mod reused_numbers;
 mod usage;
 
@@ -29,6 +30,7 @@ use crate::recording::{Label, Recording, Step};
 use crate::tree::Tree;
 use damage::FileDamage;
 use durability::{FakedSync, SyncedSizes};
+use partial_loss::Spared;
 use reused_numbers::ReusedNumbers;
 
 type Result<T = ()> = std::result::Result<T, Errno>;
@@ -59,6 +61,7 @@ pub struct FileSystem {
     reused_numbers: Option<ReusedNumbers>,
     faked_syncs: Vec<FakedSync>,
     synced_sizes: BTreeMap<InodeNumber, SyncedSizes>,
+    spared: Spared,
     recording: Option<Recording>,
     /// `None` unless a disk accounts for the space of the files.
     usage_changes: Option<Vec<UsageChange>>,
@@ -92,6 +95,7 @@ impl FileSystem {
             reused_numbers: None,
             faked_syncs: Vec::new(),
             synced_sizes: BTreeMap::new(),
+            spared: Spared::default(),
             recording: None,
             usage_changes: None,
         }
@@ -196,6 +200,7 @@ impl FileSystem {
         self.truncated.remove(&inode);
         self.linkable.remove(&inode);
         self.synced_sizes.remove(&inode);
+        self.spared.on_deleted(inode);
         if let Some(persistence) = &mut self.persistence {
             persistence.on_deleted(inode);
         }
@@ -251,6 +256,7 @@ impl FileSystem {
         self.record(|tree| Step::Operation(operation.clone(), Label::of(&operation, tree)));
         self.cached.apply(&operation);
         self.log_usage_of(&operation);
+        self.spared.on_operation(&operation);
         if let Some(persistence) = &mut self.persistence {
             persistence.push(operation);
         }

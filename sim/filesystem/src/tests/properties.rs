@@ -77,6 +77,48 @@ proptest! {
     }
 
     #[test]
+    fn a_revert_in_place_equals_the_power_loss(model in models(), commands in commands(), seed: u8, holds: bool) {
+        let mut files = run(model, &commands, |_, _| {});
+        let held: Vec<_> = names(files.tree()).into_iter().map(|it| it.1).filter(|_| holds).collect();
+        held.iter().for_each(|inode| files.acquire(*inode));
+        let after = files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng(seed)));
+        let before = files.tree().clone();
+        files.revert_below(ROOT, &after);
+        prop_assert_eq!(files.tree().fingerprint(), after.tree().fingerprint());
+        for ((_, inode), (_, survivor)) in names(files.tree()).into_iter().zip(names(after.tree())) {
+            let keeps_number = before.get(survivor).is_some_and(|it| it.is_directory() || !holds);
+            prop_assert_eq!(inode == survivor, keeps_number);
+            prop_assert_eq!(files.tree().link_count(inode), after.tree().link_count(survivor));
+        }
+        files.release_all();
+        prop_assert_eq!(files.used_bytes(), after.used_bytes());
+        prop_assert_eq!(files.durable_copy().tree().fingerprint(), after.tree().fingerprint());
+    }
+
+    #[test]
+    fn a_spared_user_keeps_its_changes_and_its_open_files(
+        model in models(), others in commands(), own in commands(), seed: u8, opens_all: bool
+    ) {
+        let mut files = run(model, &others, |_, _| {});
+        if opens_all {
+            names(files.tree()).into_iter().for_each(|(_, inode)| files.spare(0, inode));
+        } else {
+            files.complete_sync(&files.begin_sync(SyncScope::Everything));
+            for command in &own {
+                _ = files.change_as_spared(0, |files| run_command(files, command, b's'));
+            }
+        }
+        let (old_names, old_files) = (names(files.tree()), regular_files(files.tree()));
+        files.sync_spared(ROOT);
+        let after = files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng(seed)));
+        files.revert_below(ROOT, &after);
+        let (new_names, new_files) = (names(files.tree()), regular_files(files.tree()));
+        prop_assert!(old_files.iter().all(|(inode, data)| new_files.get(inode) == Some(data)));
+        // The others' deletions may be undone.
+        prop_assert!(opens_all || new_names == old_names, "{old_names:?} became {new_names:?}");
+    }
+
+    #[test]
     fn sync_leaves_nothing_to_lose(model in models(), commands in commands()) {
         let mut files = run(model, &commands, |_, _| {});
         files.complete_sync(&files.begin_sync(SyncScope::Everything));

@@ -71,6 +71,9 @@ pub trait Supervision {
     /// If the host shares its disk with others, the name of the first of them.
     fn shared_disk_owner(&self) -> Option<String>;
 
+    /// The host's index, if its files survive a power loss of the others on its disk.
+    fn spared_user(&self) -> Option<usize>;
+
     /// Ends the active faults, and lets none begin for `duration`.
     fn pause_faults(&self, duration: Duration);
 }

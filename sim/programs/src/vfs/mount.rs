@@ -55,6 +55,8 @@ pub struct Mount {
     time_resolution: Duration,
     /// With the name by which it knows the disk.
     probe: Option<(Arc<Probe>, String)>,
+    /// Set if what this host opens and changes survives a power loss of the others on its disk.
+    spared_user: Option<usize>,
 }
 
 /// Creates the mounts of one boot.
@@ -74,6 +76,8 @@ impl Mounter<'_> {
         let mut mount = self.mount(point, disk, root);
         mount.device.clone_from(&self.device);
         mount.probe = probe;
+        mount.spared_user = host.raw_backend().supervision().and_then(|it| it.spared_user());
+        mount.on_open(root);
         Rc::new(mount)
     }
 
@@ -96,6 +100,7 @@ impl Mounter<'_> {
             clock: self.host.clock(),
             time_resolution: self.time_resolution,
             probe: None,
+            spared_user: None,
         }
     }
 }
@@ -112,6 +117,12 @@ impl Mount {
     /// Borrows the file system. Changes that a power loss can undo go through [`Mount::change`].
     pub fn files(&self) -> MutexGuard<'_, FileSystem> {
         self.superblock.files.borrow()
+    }
+
+    fn on_open(&self, inode: InodeNumber) {
+        if let Some(user) = self.spared_user {
+            self.files().spare(user, inode);
+        }
     }
 
     pub fn now(&self) -> Timestamp {
@@ -164,7 +175,10 @@ impl Mount {
     pub fn change_without_caller<T>(&self, change: impl FnOnce(&mut FileSystem) -> T) -> T {
         let mut files = self.files();
         let first = files.next_operation();
-        let result = change(&mut files);
+        let result = match self.spared_user {
+            Some(user) => files.change_as_spared(user, change),
+            None => change(&mut files),
+        };
         let needs_commit = files.next_operation() > first
             && files.persistence().is_some_and(|pending| pending.has_pending_metadata());
         drop(files);
@@ -300,6 +314,7 @@ impl Handle {
     /// `dentry` must name `node`.
     pub fn new(node: Node, dentry: Option<Dentry>) -> Handle {
         node.mount.files().acquire(node.number);
+        node.mount.on_open(node.number);
         Handle { name: dentry.map(|dentry| node.mount.open_name(dentry)), node }
     }
 

@@ -20,6 +20,14 @@ impl Supervision for SimBackend {
         })?
     }
 
+    fn spared_user(&self) -> Option<usize> {
+        self.with_world(|world| {
+            let spec = world.supervisor.spec(self.host_index)?;
+            let is_shared = world.storage.hosts_on_disk_of(self.host_index).len() > 1;
+            (is_shared && (spec.is_fault_free || spec.is_battery_backed)).then_some(self.host_index)
+        })?
+    }
+
     fn pause_faults(&self, duration: Duration) {
         self.with_world(|world| {
             let until = world.now().saturating_add(nanos(duration));

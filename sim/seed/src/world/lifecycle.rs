@@ -153,9 +153,12 @@ impl World {
             victims.into_iter().for_each(|it| self.report_lossless_power_loss(it));
             return (tasks, Vec::new());
         }
-        exposed.iter().for_each(|it| self.supervisor.on_power_loss(*it));
-        let directories = self.exposed_directories(&exposed, &protected);
-        self.note_protected_volumes(&exposed, &protected);
+        for &host in &exposed {
+            self.supervisor.on_power_loss(host);
+            // A fault may name a `fault_free` host.
+            self.storage.disk(host).files().stop_sparing(host);
+        }
+        let directories = self.directories_of(&exposed);
         let loss = self.storage.lose_power_in(&mut self.env, &victims, &directories, rng, spec);
         let owner = self.storage.disk_owner_of(host);
         victims
@@ -165,36 +168,14 @@ impl World {
         (tasks + u64::from(loss.lost_bytes > 0), loss.survivors)
     }
 
-    fn shared_volumes_of(&self, hosts: &[usize]) -> BTreeSet<String> {
+    /// The directories of a shared disk that the hosts use.
+    fn directories_of(&self, hosts: &[usize]) -> Vec<PathBuf> {
         let specs = hosts.iter().filter_map(|it| self.supervisor.spec(*it));
-        specs.flat_map(|it| &it.shared_volumes).cloned().collect()
-    }
-
-    /// The directories of a shared disk that only the `exposed` hosts use.
-    fn exposed_directories(&self, exposed: &[usize], protected: &[usize]) -> Vec<PathBuf> {
-        let roots = exposed.iter().map(|host| self.env.hosts[*host].name().into());
-        let own = &self.shared_volumes_of(exposed) - &self.shared_volumes_of(protected);
+        let volumes: BTreeSet<_> = specs.flat_map(|it| &it.shared_volumes).collect();
+        let roots = hosts.iter().map(|host| self.env.hosts[*host].name().into());
         roots
-            .chain(own.into_iter().map(|name| Path::new(SHARED_VOLUMES_DIRECTORY).join(name)))
+            .chain(volumes.into_iter().map(|name| Path::new(SHARED_VOLUMES_DIRECTORY).join(name)))
             .collect()
-    }
-
-    /// Even a read-only mount protects a volume, because its host may have files or directories open
-    /// there. That hides the missing fsyncs of the others, so the verdict has to say it.
-    fn note_protected_volumes(&mut self, exposed: &[usize], protected: &[usize]) {
-        let exposed_volumes = self.shared_volumes_of(exposed);
-        for &host in protected {
-            let name = self.env.hosts[host].name().to_string();
-            let setting =
-                if self.supervisor.is_fault_free(host) { "fault_free" } else { "battery_backed" };
-            for volume in &self.shared_volumes_of(&[host]) & &exposed_volumes {
-                let text = format!(
-                    "missing fsyncs in /{SHARED_VOLUMES_DIRECTORY}/{volume}, which loses nothing in a \
-                     power loss because {name} mounts it and is `{setting}`"
-                );
-                self.env.add_note(&name, NoteKind::Unchecked, &text, None);
-            }
-        }
     }
 
     /// Ends everything on a host, without a word to its peers. Returns how many tasks ended.

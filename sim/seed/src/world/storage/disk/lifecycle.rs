@@ -7,6 +7,7 @@ use host::Rng;
 use super::{DiskImage, HostDisk, mount, probe};
 use crate::draw::hash_pair;
 use crate::event::KernelEvent;
+use crate::evidence::NoteKind;
 use crate::model::files::{self, Survivor, Tearing, persistence};
 use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
@@ -124,7 +125,8 @@ impl HostDisk {
         PowerLossOutcome { survivors, lost_bytes: lost, torn_sectors: after.torn_sectors }
     }
 
-    /// Gives `directories` what a power loss would leave of them. The rest stays mounted, and is synced.
+    /// Gives `directories` what a power loss would leave of them, apart from what spared hosts use. The
+    /// rest stays mounted, and is synced.
     pub(in crate::world) fn lose_power_in(
         &mut self,
         env: &mut Env,
@@ -133,6 +135,20 @@ impl HostDisk {
         spec: PowerLossSpec<'_>,
     ) -> PowerLossOutcome {
         let mounted = self.shared.clone();
+        let find = |path: &std::path::PathBuf| mounted.borrow().durable().find(path);
+        let tops: Vec<_> = directories.iter().filter_map(find).collect();
+        for &top in &tops {
+            let mut files = mounted.borrow();
+            for path in files.sync_spared(top).into_iter().filter_map(|it| files.tree().path_of(it))
+            {
+                let text = format!(
+                    "missing fsyncs of {}, which lost nothing in a power loss because a \
+                     `fault_free` or `battery_backed` host has opened it",
+                    path.display()
+                );
+                env.add_note("", NoteKind::Unchecked, &text, None);
+            }
+        }
         // The writes of the hosts that keep running are still on their way.
         let dirty_pages = self.dirty_pages.clone();
         let outcome = self.lose_power(env, rng, spec);
@@ -140,13 +156,7 @@ impl HostDisk {
         let after = std::mem::replace(&mut self.shared, mounted);
         let after = after.borrow();
         let mut files = self.files();
-        for path in directories {
-            if let Some((at, left)) = files.tree().find(path).zip(after.tree().find(path))
-                && files.tree()[at].is_directory()
-            {
-                files.replace_directory(at, &after.tree().subtree(left), &[]);
-            }
-        }
+        tops.into_iter().for_each(|top| files.revert_below(top, &after));
         outcome
     }
 
