@@ -10,6 +10,9 @@ use crate::ranges::RangeSet;
 /// Numbers the operations of a file system in the order in which they were made, across reboots.
 pub type OperationId = u64;
 
+/// A user of a disk whose changes survive when the others lose power. The caller numbers them.
+pub type SparedUser = usize;
+
 /// What a write needs, besides its data, to be readable after a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteKind {
@@ -99,6 +102,8 @@ pub(crate) struct Operation {
     pub inode: InodeNumber,
     pub time: Timestamp,
     pub change: Change,
+    /// Who made it, if a partial power loss spares that user.
+    pub spared_user: Option<SparedUser>,
 }
 
 impl Operation {

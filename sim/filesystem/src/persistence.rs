@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::contents::PAGE_BYTES;
-use crate::inode::InodeNumber;
+use crate::inode::{Dentry, InodeNumber};
 use crate::operation::{Change, Operation, OperationId, WriteKind};
 use crate::ordering::{Group, PersistenceModel};
 use crate::pending_metadata::PendingMetadata;
@@ -64,6 +64,8 @@ pub struct SyncRequest {
     pub(crate) ancestors: Vec<InodeNumber>,
     /// Whether directory operations are left pending.
     pub(crate) omits_names: bool,
+    /// Limits the sync of a directory to this entry, and to what the crash model persists before it.
+    pub(crate) only_entry: Option<Dentry>,
 }
 
 impl SyncRequest {
@@ -214,6 +216,9 @@ impl Persistence {
 
     /// The metadata that `request` asks for.
     fn groups_to_sync(&self, request: &SyncRequest) -> BTreeSet<Group> {
+        if let Some(dentry) = request.only_entry.as_ref().filter(|_| !self.model.is_strict()) {
+            return [Group::Entry(dentry.clone())].into();
+        }
         let (inode, mut groups) = match request.scope {
             SyncScope::Metadata | SyncScope::Everything => return [Group::Metadata].into(),
             SyncScope::Directory(inode) => {

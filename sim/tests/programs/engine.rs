@@ -164,7 +164,7 @@ fn writer(then: &str) -> String {
 #[ignore = "slow tier"]
 fn a_mock_does_not_hide_a_missing_fsync_in_a_volume_that_it_mounts() {
     for keys in ["volumes: ['./files:/v:ro']", "volumes: ['.:/src'], working_dir: /src/files"] {
-        let mock = (keys, "ls > /dev/null");
+        let mock = (keys, "sleep 6.5; ls -lR /v /src > /dev/null 2>&1 || true");
         assert_after_power_loss("engine_mounted", &writer(""), mock, 3, "n1/api gave up");
         assert_after_power_loss("engine_mounted", &writer("sync /v/data"), mock, 0, "PASS");
     }
@@ -179,6 +179,23 @@ fn a_mock_keeps_what_it_has_opened_and_changed_when_its_neighbour_loses_power() 
         not test -e /v/new/log; test $(pwd -P) = /v/inner/deep";
     let unchecked = "missing fsyncs of /volumes/";
     assert_after_power_loss("engine_opened", &writer(""), (keys, script), 0, unchecked);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_mock_reads_synced_data_through_a_descriptor_that_predates_it() {
+    let api = "test -e /app/marker || { touch /app/marker; sleep 6; exec 4>> /v/inner/given; echo new >&4; sync; }";
+    let mock = ("volumes: ['./files:/v:ro']", "exec 3< /v/inner/given; sleep 9; grep new <&3");
+    assert_after_power_loss("engine_lower", api, mock, 0, "PASS");
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn an_exiting_container_does_not_write_its_mappings_back_after_a_power_loss() {
+    let api = r#"if test -e /app/marker; then sleep 1; grep -a "$(printf '\001')" /v/page; exec sleep 9999; fi
+        touch /app/marker; printf %4096s > /v/page; sleep 6; peer store /v/page"#;
+    let mock = ("volumes: ['./files:/v:ro']", "");
+    assert_after_power_loss("engine_mapped", api, mock, 3, "n1/api gave up");
 }
 
 #[test]

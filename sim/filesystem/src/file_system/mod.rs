@@ -30,7 +30,7 @@ use crate::recording::{Label, Recording, Step};
 use crate::tree::Tree;
 use damage::FileDamage;
 use durability::{FakedSync, SyncedSizes};
-use partial_loss::Spared;
+use partial_loss::Sparing;
 use reused_numbers::ReusedNumbers;
 
 type Result<T = ()> = std::result::Result<T, Errno>;
@@ -61,7 +61,7 @@ pub struct FileSystem {
     reused_numbers: Option<ReusedNumbers>,
     faked_syncs: Vec<FakedSync>,
     synced_sizes: BTreeMap<InodeNumber, SyncedSizes>,
-    spared: Spared,
+    sparing: Sparing,
     recording: Option<Recording>,
     /// `None` unless a disk accounts for the space of the files.
     usage_changes: Option<Vec<UsageChange>>,
@@ -95,7 +95,7 @@ impl FileSystem {
             reused_numbers: None,
             faked_syncs: Vec::new(),
             synced_sizes: BTreeMap::new(),
-            spared: Spared::default(),
+            sparing: Sparing::default(),
             recording: None,
             usage_changes: None,
         }
@@ -200,7 +200,7 @@ impl FileSystem {
         self.truncated.remove(&inode);
         self.linkable.remove(&inode);
         self.synced_sizes.remove(&inode);
-        self.spared.on_deleted(inode);
+        self.sparing.on_deleted(inode);
         if let Some(persistence) = &mut self.persistence {
             persistence.on_deleted(inode);
         }
@@ -251,12 +251,13 @@ impl FileSystem {
 
     /// Applies a change to the cached tree, and makes it pending.
     fn perform(&mut self, inode: InodeNumber, change: Change, time: Timestamp) {
-        let operation = Operation { id: self.next_operation, inode, time, change };
+        let spared_user = self.sparing.acting_user;
+        let operation = Operation { id: self.next_operation, inode, time, change, spared_user };
         self.next_operation += 1;
         self.record(|tree| Step::Operation(operation.clone(), Label::of(&operation, tree)));
         self.cached.apply(&operation);
         self.log_usage_of(&operation);
-        self.spared.on_operation(&operation);
+        self.sparing.on_operation(&operation);
         if let Some(persistence) = &mut self.persistence {
             persistence.push(operation);
         }
@@ -269,7 +270,13 @@ impl FileSystem {
         let inode = scope.inode().filter(|_| needs_path);
         let ancestry = inode.into_iter().flat_map(|inode| self.cached.ancestry(inode));
         let ancestors = ancestry.map(|dentry| dentry.directory).collect();
-        SyncRequest { scope, end: self.next_operation, ancestors, omits_names: false }
+        SyncRequest {
+            scope,
+            end: self.next_operation,
+            ancestors,
+            omits_names: false,
+            only_entry: None,
+        }
     }
 
     /// Completes a sync successfully.

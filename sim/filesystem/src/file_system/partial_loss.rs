@@ -1,113 +1,155 @@
 //! A power loss that spares some users of a disk, such as a mock that must keep its memory. Real
 //! machines have none. So that a spared user sees nothing impossible, the files that it has opened and
 //! the changes that it has made survive. The other files lose what they would in any power loss.
+//!
+//! Whatever the other users may depend on is saved by syncs, so they find a state that the crash model
+//! allows. A sync can save more than it is asked to, so there are as few as possible.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use super::{FileSystem, UsageChange};
-use crate::inode::{Dentry, InodeNumber};
-use crate::operation::{Operation, OperationId};
-use crate::persistence::SyncScope;
+use crate::inode::{Dentry, Inode, InodeNumber};
+use crate::operation::{Operation, SparedUser};
+use crate::persistence::{Persistence, SyncRequest, SyncScope};
 use crate::tree::Tree;
 
-/// What the spared users have done. The caller numbers them.
+/// What a partial power loss has to know about the users.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Spared {
-    /// For each inode that a user has opened or changed, the id after that user's last change to it.
-    changed_until: BTreeMap<InodeNumber, BTreeMap<usize, OperationId>>,
+pub(super) struct Sparing {
+    /// The inodes that each spared user has opened or written.
+    used: BTreeMap<SparedUser, BTreeSet<InodeNumber>>,
+    /// The files that any user has mapped.
+    mapped: BTreeSet<InodeNumber>,
     /// The one that makes the current operations.
-    acting_user: Option<usize>,
+    pub acting_user: Option<SparedUser>,
 }
 
-impl Spared {
+impl Sparing {
     #[inline]
     pub fn on_operation(&mut self, operation: &Operation) {
-        let Some(user) = self.acting_user else { return };
-        for inode in operation.inodes() {
-            self.changed_until.entry(inode).or_default().insert(user, operation.id + 1);
-        }
+        let Some(user) = operation.spared_user else { return };
+        let written = operation.entry_updates().is_empty().then_some(operation.inode);
+        self.used.entry(user).or_default().extend(written);
     }
 
     pub fn on_deleted(&mut self, inode: InodeNumber) {
-        self.changed_until.remove(&inode);
+        self.used.values_mut().for_each(|used| _ = used.remove(&inode));
+        self.mapped.remove(&inode);
     }
 
-    fn has(&self, inode: InodeNumber) -> bool {
-        self.changed_until.contains_key(&inode)
+    fn is_used(&self, inode: InodeNumber) -> bool {
+        self.used.values().any(|used| used.contains(&inode))
+    }
+
+    fn is_spared(&self, operation: &Operation) -> bool {
+        operation.spared_user.is_some_and(|user| self.used.contains_key(&user))
     }
 }
 
 impl FileSystem {
-    /// Records that a spared user has opened the inode.
-    pub fn spare(&mut self, user: usize, inode: InodeNumber) {
-        self.spared.changed_until.entry(inode).or_default().entry(user).or_default();
+    /// Records that a spared user has opened the inode, which may be a lower file that has no copy yet.
+    pub fn spare(&mut self, user: SparedUser, inode: InodeNumber) {
+        self.sparing.used.entry(user).or_default().insert(inode);
     }
 
-    /// Makes the changes of a spared user.
-    pub fn change_as_spared<T>(&mut self, user: usize, change: impl FnOnce(&mut Self) -> T) -> T {
-        self.spared.acting_user = Some(user);
+    /// Records that a user has mapped the file.
+    pub fn note_mapped(&mut self, inode: InodeNumber) {
+        self.sparing.mapped.insert(inode);
+    }
+
+    /// Makes changes, as a spared user if there is one.
+    pub fn change_as<T>(
+        &mut self,
+        user: Option<SparedUser>,
+        change: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.sparing.acting_user = user;
         let result = change(self);
-        self.spared.acting_user = None;
+        self.sparing.acting_user = None;
         result
     }
 
     /// Forgets what a user has opened and changed, because it loses power after all.
-    pub fn stop_sparing(&mut self, user: usize) {
-        self.spared.changed_until.retain(|_, users| {
-            users.remove(&user);
-            !users.is_empty()
-        });
+    pub fn stop_sparing(&mut self, user: SparedUser) {
+        self.sparing.used.remove(&user);
     }
 
-    /// Syncs what the spared users need at or below `top`. Returns the files in which that has saved
-    /// the writes of others.
-    pub fn sync_spared(&mut self, top: InodeNumber) -> Vec<InodeNumber> {
-        let inside = self.spared.changed_until.iter();
-        let inside = inside.filter_map(|(inode, users)| Some((*inode, *users.values().max()?)));
-        let inside: Vec<_> =
-            inside.filter(|(inode, _)| self.cached.path_below(top, *inode).is_some()).collect();
-        let has_later_write = |(inode, until): &&(InodeNumber, OperationId)| {
-            let mut writes = self.persistence.iter().flat_map(|it| it.writes.to(*inode, u64::MAX));
-            writes.any(|write| write.id >= *until)
+    /// Syncs what the spared users need at or below `tops`. Returns the paths there at which that has
+    /// also saved the changes of others.
+    pub fn sync_spared(&mut self, tops: &[InodeNumber]) -> BTreeSet<PathBuf> {
+        let is_inside = |inode| {
+            let trees = [&self.cached, self.durable()];
+            tops.iter().any(|top| trees.iter().any(|it| it.path_below(*top, inode).is_some()))
         };
-        let saved = inside.iter().filter(has_later_write).map(|(inode, _)| *inode).collect();
-        for (inode, until) in inside {
-            // A directory may be open only as a working directory. Later entries are those of others.
-            let request = if self.cached[inode].is_directory() {
-                self.begin_sync(SyncScope::Directory(inode)).begun_before(until)
-            } else {
-                self.begin_sync(SyncScope::fsync(inode))
-            };
-            self.complete_sync(&request);
-            let path: Vec<Dentry> = self.cached.ancestry(inode).cloned().collect();
-            for dentry in path {
-                if self.durable().lookup(&dentry) != self.cached.lookup(&dentry) {
-                    self.sync_entry(&dentry);
-                }
-            }
-        }
-        saved
+        let pending = self.pending();
+        // A file that was created and deleted since the last sync is in neither tree.
+        let named_inside: BTreeSet<_> = pending
+            .iter()
+            .filter(|it| it.entry_updates().iter().any(|(dentry, _)| is_inside(dentry.directory)))
+            .map(|it| it.inode)
+            .collect();
+        let inside = pending
+            .into_iter()
+            .filter(|it| named_inside.contains(&it.inode) || is_inside(it.inode));
+        let (own, others): (Vec<_>, Vec<_>) = inside.partition(|it| self.sparing.is_spared(it));
+        let mut used: BTreeSet<_> = self.sparing.used.values().flatten().copied().collect();
+        used.retain(|inode| self.cached.get(*inode).is_some() && is_inside(*inode));
+
+        let mut needed: Vec<_> = own.iter().filter(|it| !self.keeps_unsynced(it)).collect();
+        let names = self.names_of(&used);
+        needed.extend(others.iter().filter(|it| match &it.entry_updates()[..] {
+            [] => used.contains(&it.inode) && !self.cached[it.inode].is_directory(),
+            updates => updates.iter().any(|(dentry, _)| names.contains(*dentry)),
+        }));
+        let syncs: Vec<_> = needed.into_iter().map(|it| self.sync_for(it)).collect();
+        let path_of = |inode| self.cached.path_of(inode).or_else(|| self.durable().path_of(inode));
+        let mut at_risk: BTreeMap<_, _> =
+            others.iter().filter_map(|it| Some((it.id, path_of(it.inode)?))).collect();
+
+        syncs.iter().for_each(|request| self.complete_sync(request));
+        self.pending().iter().for_each(|it| _ = at_risk.remove(&it.id));
+        at_risk.into_values().collect()
     }
 
-    /// Syncs the directories of the pending operations on `dentry`. POSIX ties a rename to the old one.
-    fn sync_entry(&mut self, dentry: &Dentry) {
-        let pending = self.persistence.iter().flat_map(|it| it.metadata.iter());
-        let updates = pending.map(|operation| (operation.id, operation.entry_updates()));
-        let syncs: Vec<_> = updates
-            .filter(|(_, updates)| updates.iter().any(|(updated, _)| *updated == dentry))
-            .flat_map(|(id, updates)| updates.into_iter().map(move |(it, _)| (id, it.directory)))
-            .collect();
-        for (id, directory) in syncs {
-            let request = self.begin_sync(SyncScope::Directory(directory)).begun_before(id + 1);
-            self.complete_sync(&request);
-        }
+    fn pending(&self) -> Vec<&Operation> {
+        self.persistence.as_ref().map(Persistence::pending).unwrap_or_default()
+    }
+
+    /// Whether a revert keeps a spared user's operation anyway, along with the file's cached contents.
+    fn keeps_unsynced(&self, operation: &Operation) -> bool {
+        operation.entry_updates().is_empty() && self.keeps_contents(operation.inode)
+    }
+
+    fn keeps_contents(&self, inode: InodeNumber) -> bool {
+        self.sparing.is_used(inode) && self.cached.get(inode).is_some_and(|it| !it.is_directory())
+    }
+
+    /// The entries on any path to the inodes.
+    fn names_of(&self, inodes: &BTreeSet<InodeNumber>) -> BTreeSet<&Dentry> {
+        let links = inodes.iter().flat_map(|inode| self.cached[*inode].links());
+        links.flat_map(|link| self.cached.ancestry(link.directory).chain([link])).collect()
+    }
+
+    /// The least sync that makes an operation durable.
+    fn sync_for(&self, operation: &Operation) -> SyncRequest {
+        let inode = operation.inode;
+        let only_entry = operation.entry_updates().first().map(|(dentry, _)| (*dentry).clone());
+        let scope = match &only_entry {
+            Some(dentry) => SyncScope::Directory(dentry.directory),
+            None if self.durable().get(inode).is_some_and(Inode::is_directory) => {
+                SyncScope::Directory(inode)
+            }
+            None => SyncScope::fsync(inode),
+        };
+        SyncRequest { only_entry, ..self.begin_sync(scope).begun_before(operation.id + 1) }
     }
 
     /// Gives `top`, and all below it, the state that it has in `after`, which is this file system after a
     /// power loss. Everything else is synced.
     ///
     /// Inodes keep their numbers, because spared users refer to them. The exception is a file that only
-    /// others hold: they are still exiting, and their mappings would write lost data back to it.
+    /// others have mapped: they are still exiting, and their mappings would write lost data back to it.
     pub fn revert_below(&mut self, top: InodeNumber, after: &FileSystem) {
         self.complete_sync(&self.begin_sync(SyncScope::Everything));
         let old = entries_below(&self.cached, top);
@@ -133,11 +175,14 @@ impl FileSystem {
 
     /// Returns a nameless inode with the state of `survivor`.
     fn restore(&mut self, survivor: InodeNumber, after: &FileSystem) -> InodeNumber {
-        let is_held_by_others =
-            self.reference_counts.contains_key(&survivor) && !self.spared.has(survivor);
-        let number = match self.cached.get(survivor).filter(|it| it.links().is_empty()) {
-            Some(inode) if inode.is_directory() || !is_held_by_others => survivor,
-            _ => self.create_unnamed(after.cached[survivor].without_names(), false),
+        let is_mapped_by_others = self.sparing.mapped.contains(&survivor)
+            && self.reference_counts.contains_key(&survivor)
+            && !self.sparing.is_used(survivor);
+        let is_free = self.cached.get(survivor).is_some_and(|it| it.links().is_empty());
+        let number = if is_free && !is_mapped_by_others {
+            survivor
+        } else {
+            self.create_unnamed(after.cached[survivor].without_names(), false)
         };
         self.revert_inode(number, survivor, after);
         number
@@ -145,8 +190,7 @@ impl FileSystem {
 
     /// A directory must be empty.
     fn revert_inode(&mut self, number: InodeNumber, survivor: InodeNumber, after: &FileSystem) {
-        // A spared file has been synced, and may be mapped.
-        if self.spared.has(number) && !self.cached[number].is_directory() {
+        if self.keeps_contents(number) {
             return;
         }
         self.change_both_trees(|tree| {

@@ -3,6 +3,7 @@
 mod explanations;
 mod invariants;
 mod litmus;
+mod partial_loss;
 mod properties;
 
 use std::path::Path;

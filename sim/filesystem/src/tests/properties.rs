@@ -79,10 +79,13 @@ proptest! {
     #[test]
     fn a_revert_in_place_equals_the_power_loss(model in models(), commands in commands(), seed: u8, holds: bool) {
         let mut files = run(model, &commands, |_, _| {});
-        let held: Vec<_> = names(files.tree()).into_iter().map(|it| it.1).filter(|_| holds).collect();
-        held.iter().for_each(|inode| files.acquire(*inode));
-        let after = files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng(seed)));
         let before = files.tree().clone();
+        let held: Vec<_> = names(&before).into_iter().map(|it| it.1).filter(|_| holds).collect();
+        for inode in held.into_iter().filter(|it| !before[*it].is_directory()) {
+            files.acquire(inode);
+            files.note_mapped(inode);
+        }
+        let after = files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng(seed)));
         files.revert_below(ROOT, &after);
         prop_assert_eq!(files.tree().fingerprint(), after.tree().fingerprint());
         for ((_, inode), (_, survivor)) in names(files.tree()).into_iter().zip(names(after.tree())) {
@@ -105,15 +108,16 @@ proptest! {
         } else {
             files.complete_sync(&files.begin_sync(SyncScope::Everything));
             for command in &own {
-                _ = files.change_as_spared(0, |files| run_command(files, command, b's'));
+                _ = files.change_as(Some(0), |files| run_command(files, command, b's'));
             }
         }
         let (old_names, old_files) = (names(files.tree()), regular_files(files.tree()));
-        files.sync_spared(ROOT);
+        files.sync_spared(&[ROOT]);
         let after = files.after_power_loss(&files.persistence().unwrap().sample_loss(&mut rng(seed)));
         files.revert_below(ROOT, &after);
         let (new_names, new_files) = (names(files.tree()), regular_files(files.tree()));
         prop_assert!(old_files.iter().all(|(inode, data)| new_files.get(inode) == Some(data)));
+        prop_assert!(old_names.iter().all(|it| new_names.contains(it)), "{old_names:?} became {new_names:?}");
         // The others' deletions may be undone.
         prop_assert!(opens_all || new_names == old_names, "{old_names:?} became {new_names:?}");
     }

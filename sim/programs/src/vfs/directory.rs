@@ -26,11 +26,14 @@ pub struct Location {
 
 impl Location {
     pub fn of(place: Place) -> Location {
-        let handle = if let Entry::Mounted(handle) = place.entry { Some(handle) } else { None };
-        Location { handle, first_path: place.path }
+        match place.entry {
+            Entry::Mounted(handle) => Location::of_handle(handle, place.path),
+            _ => Location { handle: None, first_path: place.path },
+        }
     }
 
     pub fn of_handle(handle: Handle, path: PathBuf) -> Location {
+        handle.node.mount.on_open(handle.node.number);
         Location { handle: Some(handle), first_path: path }
     }
 

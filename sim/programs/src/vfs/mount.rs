@@ -56,7 +56,7 @@ pub struct Mount {
     /// With the name by which it knows the disk.
     probe: Option<(Arc<Probe>, String)>,
     /// Set if what this host opens and changes survives a power loss of the others on its disk.
-    spared_user: Option<usize>,
+    pub(super) spared_user: Option<usize>,
 }
 
 /// Creates the mounts of one boot.
@@ -119,7 +119,8 @@ impl Mount {
         self.superblock.files.borrow()
     }
 
-    fn on_open(&self, inode: InodeNumber) {
+    /// A lookup alone does not count, or a listing would spare a whole directory.
+    pub(super) fn on_open(&self, inode: InodeNumber) {
         if let Some(user) = self.spared_user {
             self.files().spare(user, inode);
         }
@@ -175,10 +176,7 @@ impl Mount {
     pub fn change_without_caller<T>(&self, change: impl FnOnce(&mut FileSystem) -> T) -> T {
         let mut files = self.files();
         let first = files.next_operation();
-        let result = match self.spared_user {
-            Some(user) => files.change_as_spared(user, change),
-            None => change(&mut files),
-        };
+        let result = files.change_as(self.spared_user, change);
         let needs_commit = files.next_operation() > first
             && files.persistence().is_some_and(|pending| pending.has_pending_metadata());
         drop(files);
@@ -314,7 +312,6 @@ impl Handle {
     /// `dentry` must name `node`.
     pub fn new(node: Node, dentry: Option<Dentry>) -> Handle {
         node.mount.files().acquire(node.number);
-        node.mount.on_open(node.number);
         Handle { name: dentry.map(|dentry| node.mount.open_name(dentry)), node }
     }
 

@@ -119,6 +119,7 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
         Entry::Mounted(handle) => handle.clone(),
         Entry::Real(_) if access.contains(AccessMode::W_OK) => namespace::copy_up(ctx, &place)?,
         Entry::Real(real) => {
+            real.lower.iter().for_each(|lower| lower.mount.on_open(lower.number));
             return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(real.open()?, real.clone())));
         }
         Entry::Device(device) => return Ok(FileKind::Device(*device)),

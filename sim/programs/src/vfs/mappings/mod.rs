@@ -85,6 +85,9 @@ impl Mappings {
         ctx.process().address_space().has_mapped_shadow.set(true);
         if request.flags.contains(MapFlags::MAP_SHARED) {
             shadow.is_writable.update(|was_writable| was_writable || may_write);
+            if may_write && mount.spared_user != shadow.spared_user.get() {
+                shadow.spared_user.set(None);
+            }
             let end = request.offset.saturating_add(request.length.next_multiple_of(PAGE_BYTES));
             shadow.mark_untracked(request.offset..end);
             ctx.process()

@@ -81,6 +81,8 @@ pub struct Shadow {
     pub real_inode: u64,
     /// Whether a mapping can change the file, now or after `mprotect`.
     pub is_writable: Cell<bool>,
+    /// The spared host that the stores are from, unless any other can make some too.
+    pub spared_user: Cell<Option<usize>>,
     /// The shared mappings at the last collection.
     views: RefCell<BTreeSet<View>>,
     /// The parts of the file that a mapping has covered since then, perhaps without being tracked.
@@ -91,11 +93,13 @@ pub struct Shadow {
 
 impl Shadow {
     pub fn new(handle: Handle) -> io::Result<Shadow> {
-        let files = handle.node.mount.files();
+        let mut files = handle.node.mount.files();
+        files.note_mapped(handle.node.number);
         let memory = copy_to_memory_file(SHADOW_NAME, files.contents(handle.node.number))?;
         drop(files);
         let errors = WriteErrors::new(&handle.node);
         Ok(Shadow {
+            spared_user: Cell::new(handle.node.mount.spared_user),
             handle,
             real_inode: memory.metadata()?.ino(),
             memory,
@@ -123,7 +127,9 @@ impl Shadow {
         }
         let now = mount.now();
         let data = mount.files().contents(*number).read(offset..end).to_bytes();
-        let written = mount.files().write(*number, offset, data, now);
+        let written = mount
+            .files()
+            .change_as(self.spared_user.get(), |it| it.write(*number, offset, data, now));
         match written {
             Ok(bytes) => mount.on_mapped_write(*number, bytes),
             Err(_) => mount.device.iter().for_each(|device| device.on_out_of_space()),
@@ -221,7 +227,9 @@ impl Shadow {
             let now = mount.now();
             for run in changed.iter() {
                 let data = mapped[run.start as usize..run.end as usize].to_vec();
-                mount.files().store(*number, start + run.start, data.into(), now);
+                mount.files().change_as(self.spared_user.get(), |files| {
+                    files.store(*number, start + run.start, data.into(), now);
+                });
             }
             mount.on_mapped_write(*number, changed.len());
         }

@@ -137,17 +137,15 @@ impl HostDisk {
         let mounted = self.shared.clone();
         let find = |path: &std::path::PathBuf| mounted.borrow().durable().find(path);
         let tops: Vec<_> = directories.iter().filter_map(find).collect();
-        for &top in &tops {
-            let mut files = mounted.borrow();
-            for path in files.sync_spared(top).into_iter().filter_map(|it| files.tree().path_of(it))
-            {
-                let text = format!(
-                    "missing fsyncs of {}, which lost nothing in a power loss because a \
-                     `fault_free` or `battery_backed` host has opened it",
-                    path.display()
-                );
-                env.add_note("", NoteKind::Unchecked, &text, None);
-            }
+        let saved = mounted.borrow().sync_spared(&tops);
+        if let Some(path) = saved.first() {
+            let text = format!(
+                "missing fsyncs of {}{}, because a power loss had to keep the files that a \
+                 `fault_free` or `battery_backed` host uses",
+                path.display(),
+                if saved.len() > 1 { " and other files" } else { "" }
+            );
+            env.add_note("", NoteKind::Unchecked, &text, None);
         }
         // The writes of the hosts that keep running are still on their way.
         let dirty_pages = self.dirty_pages.clone();
