@@ -155,6 +155,14 @@ fn a_queue_may_deliver_at_least_once() {
 }
 
 #[test]
+fn a_duplicate_is_shown_with_its_add_and_not_with_the_latest_operations() {
+    let report = judge_shorthand("add 1; add 2; ?add 3; add 4; !read nil -> [1 1 2 4]");
+    let violation = report.violation.expect("violated");
+    let shown: Vec<_> = violation.around.iter().map(|bar| bar.id.as_str()).collect();
+    assert_eq!((shown, violation.more), (vec!["0", "4"], 0));
+}
+
+#[test]
 fn final_reads_have_no_duplicates_or_unwritten_values() {
     let send = "send [[:send :k 5]] -> [[:send :k [0 5]]]";
     for (short, anomaly) in [

@@ -175,7 +175,8 @@ impl<'a> StaleReadsChecker<'a, '_> {
                 Ok(_) => continue,
                 Err(why) => {
                     let finding = make_finding(view, why.anomaly_name(), key, &why.describe());
-                    return self.outcome.add_finding(finding);
+                    let appends = ops.appends.iter().map(|&(view, item)| (view.op_index, item));
+                    return self.outcome.add_finding(finding.involving(why.related_ops(appends)));
                 }
             };
             let conflict = items.iter().zip(&order).find(|(item, (known, _))| *item != known);

@@ -33,6 +33,17 @@ impl Unwritten<'_> {
         }
     }
 
+    /// Those of `appends` that added the offending element. A report shows them beside the read.
+    pub(super) fn related_ops<'a>(
+        &self,
+        appends: impl Iterator<Item = (usize, &'a Datum)>,
+    ) -> Vec<usize> {
+        let (Unwritten::Element(element) | Unwritten::Duplicate(element)) = self else {
+            return Vec::new();
+        };
+        appends.filter(|(_, item)| item == element).map(|(op_index, _)| op_index).collect()
+    }
+
     /// The object of "the read found".
     pub(super) fn describe(&self) -> String {
         match self {

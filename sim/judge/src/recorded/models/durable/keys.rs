@@ -244,7 +244,9 @@ impl<'a> DurabilityChecker<'a> {
                 Err(why) => why,
             };
             let text = format!("{} found {}", describe_final_read(key), why.describe());
-            self.outcome.add_finding(views[read].make_finding(why.anomaly_name(), text));
+            let appends = accesses.appends.iter().map(|&(op, item)| (views[op].op_index, item));
+            let finding = views[read].make_finding(why.anomaly_name(), text);
+            self.outcome.add_finding(finding.involving(why.related_ops(appends)));
         }
     }
 
