@@ -47,6 +47,7 @@ pub(super) fn assign(
     let load_start =
         past.iter().find(|it| (it.source, it.word) == ("phase", "load")).map_or(0, |it| it.at);
     let mut later_kinds = BTreeSet::new();
+    let mut later_mentions = BTreeSet::new();
     for candidate in candidates.iter_mut().rev() {
         let involvement = involvement(candidate, &hosts);
         let Candidate { index, line, terms, score, .. } = candidate;
@@ -75,10 +76,17 @@ pub(super) fn assign(
             // A host's last event of each kind shows the state in which it was left.
             *score = 1.2 * *score + 0.4;
         }
+        // A server may handle a write long after its reply, as a queue's worker does. So the last message
+        // of each sort that names the write matters whenever it was printed.
+        let is_last_mention = line.word == "printed"
+            && line.host.starts_with('n')
+            && !query.operations.is_empty()
+            && !terms.names.is_disjoint(&wanted.names)
+            && later_mentions.insert(line.text.split(' ').nth(1).map(without_digits));
         let nearness = instants
             .iter()
             .map(|(at, weight)| weight * closeness(line.at, *at))
-            .fold(0.0, f64::max);
+            .fold(if is_last_mention { 0.9 } else { 0.0 }, f64::max);
         *score = (*score + nearness) * involvement * (0.35 + 0.65 * nearness);
     }
 }
