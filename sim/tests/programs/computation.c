@@ -101,7 +101,8 @@ static void handle_request(char *mode) {
             if (write(file, "x", 1) != 1) exit(1);
         }
     } else if (!strcmp(mode, "until_deadline")) {
-        for (long end = now_ms() + 200; now_ms() < end;) crunch(ITERATIONS / 1000);
+        // The clock is rounded down, so the last millisecond must be over.
+        for (long end = now_ms() + 200; now_ms() <= end;) crunch(ITERATIONS / 1000);
     } else if (!strcmp(mode, "lock_afterwards")) {
         send_heartbeats_during(crunch_then_lock);
     } else if (!strcmp(mode, "poll_afterwards")) {
