@@ -76,8 +76,8 @@ pub(super) fn assign(
             // A host's last event of each kind shows the state in which it was left.
             *score = 1.2 * *score + 0.4;
         }
-        // A server may handle a write long after its reply, as a queue's worker does. So the last message
-        // of each sort that names the write matters whenever it was printed.
+        // A server may handle a write long after its reply, as a queue's worker does. So a line that
+        // names the write matters at any time. Of those with the same first word, only the last counts.
         let is_last_mention = line.word == "printed"
             && line.host.starts_with('n')
             && !query.operations.is_empty()
