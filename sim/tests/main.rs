@@ -20,4 +20,4 @@ mod tank;
 mod unexercised;
 mod verdicts;
 
-use support::{bystander, excerpt, pages, planted, program, seeds, test_dir, update};
+use support::{bystander, c_compiler, excerpt, pages, planted, program, seeds, test_dir, update};

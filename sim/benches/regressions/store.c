@@ -116,7 +116,7 @@ static const char *get(const char *key) {
     if (write_count > 10 && *table[index].value) *(volatile int *)0 = 0;
 #endif
     if (!*table[index].value || is_hidden[index]) return "$-1\r\n";
-    sprintf(reply, "$%zu\r\n%s\r\n", strlen(table[index].value), table[index].value);
+    sprintf(reply, "$%zu\r\n%.32s\r\n", strlen(table[index].value), table[index].value);
     return reply;
 }
 

@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+use crate::c_compiler::cc;
 use crate::program::{parse_json_lines, scratch_dir, wavetank_command};
 
 pub struct Project {
@@ -34,7 +35,9 @@ impl Project {
     pub fn with_c_server(name: &str, source: &str, flags: &str) -> Project {
         let project = Project::new(name);
         project.write("server.c", source);
-        project.shell(&format!("cc -g -pthread {flags} -o server server.c")).assert(0, &[]);
+        let arguments =
+            ["-g", "-o", "server", "server.c"].into_iter().chain(flags.split_whitespace());
+        cc(&project.directory, &Vec::from_iter(arguments));
         project.write_scenario("./server");
         project
     }

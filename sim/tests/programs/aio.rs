@@ -8,8 +8,8 @@ use super::cost::compile;
 use super::crash::{crash, directory_with_db};
 use super::syscalls::{assert_matches_native, client_output, write_scenario};
 
-static CALLS: LazyLock<String> = LazyLock::new(|| compile("aio.c", "aio", &[]));
-static LOG: LazyLock<String> = LazyLock::new(|| compile("aio_log.c", "aio_log", &[]));
+static CALLS: LazyLock<String> = LazyLock::new(|| compile("aio.c", &[]));
+static LOG: LazyLock<String> = LazyLock::new(|| compile("aio_log.c", &[]));
 
 /// Accepts the old text only until the program has acknowledged the new one.
 const CHECK: &str = r#"[ "$(head -c 3 db)" = new ] ||

@@ -3,12 +3,12 @@
 //! No test depends on how fast the machine is, beyond that `crunch` takes 100 ms on any.
 
 use std::fs;
-use std::process::Command;
 use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use crate::program::{project_root, scratch_dir};
+use crate::c_compiler::compile_c;
+use crate::program::project_root;
 use crate::test_dir::{CommandOutput, TestDir};
 
 const CHARGED: &str = "--set computation=charged";
@@ -16,14 +16,8 @@ const SCALED: &str = "--set computation=charged cpu_second=20s";
 /// Fails a run in which the server takes 100 ms.
 const FAILS_IF_SLOW: &str = "check.never_printed=took.[0-9][0-9][0-9]";
 
-static PROGRAM: LazyLock<String> = LazyLock::new(|| {
-    let path = scratch_dir("computation_program").join("server");
-    let source = project_root().join("sim/tests/programs/computation.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O2", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path.display().to_string()
-});
+static PROGRAM: LazyLock<String> =
+    LazyLock::new(|| compile_c("sim/tests/programs/computation.c", &["-O2"]).display().to_string());
 
 /// A directory with `s.toml`, in which a client sends one request to a server in this `mode`.
 fn cluster(test: &str, mode: &str, faults: &str) -> TestDir {

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use kernel::outcome::exit;
 
+use crate::c_compiler::cc;
 use crate::program::project_root;
 use crate::programs::clusters::write_cluster;
 use crate::programs::syscalls::require_tool;
@@ -26,9 +27,7 @@ measures.p99 = 'write_p99'";
 
 fn compile(directory: &Path, name: &str, flag: &str) {
     let source = project_root().join(format!("sim/tests/programs/conform/{name}.c"));
-    let mut cc = Command::new("cc");
-    cc.arg(source).args([flag, "-pthread", "-o", name]).current_dir(directory);
-    assert!(cc.status().unwrap().success());
+    cc(directory, &[flag, "-o", name, source.to_str().unwrap()]);
 }
 
 /// Writes a scenario whose host runs a shell script, and builds `confine` next to it.

@@ -5,20 +5,17 @@ use std::fs;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, run_scenario, run_wavetank, scratch_dir};
+use crate::c_compiler::compile_c;
+use crate::program::{run_scenario, run_wavetank};
 use crate::programs::syscalls::{client_output, write_scenario};
 
 /// The path of the program in `fast_path.c`, which asserts the result of each syscall.
-static PROGRAM: LazyLock<String> = LazyLock::new(|| compile("fast_path.c", "fast_path", &[]));
+static PROGRAM: LazyLock<String> = LazyLock::new(|| compile("fast_path.c", &[]));
 
 /// Compiles a file of `sim/tests/programs/conform`, and returns the path of the program.
-pub fn compile(source: &str, name: &str, flags: &[&str]) -> String {
-    let path = scratch_dir(&format!("{name}_program")).join(name);
-    let source = project_root().join("sim/tests/programs/conform").join(source);
-    let mut cc = Command::new("cc");
-    cc.args(flags).args(["-O2", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path.display().to_string()
+pub fn compile(source: &str, flags: &[&str]) -> String {
+    let source = format!("sim/tests/programs/conform/{source}");
+    compile_c(&source, &[&["-O2"], flags].concat()).display().to_string()
 }
 
 /// Writes a scenario in which the program's client talks to its server on another host.
@@ -103,7 +100,7 @@ fn overwritten_fast_path_log_is_reported() {
 
 /// Returns the milliseconds that 100 sleeps of 20 us take: in a row, and between other syscalls.
 fn short_sleep_millis(name: &str, flags: &[&str]) -> Vec<u32> {
-    let program = compile("short_sleeps.c", name, flags);
+    let program = compile("short_sleeps.c", flags);
     let lines = client_output(&write_scenario(name, &program, ""), "1");
     lines.iter().map(|line| line.parse().unwrap()).collect()
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::c_compiler::cc;
 use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};
 use crate::programs::syscalls::require_tool;
 
@@ -39,15 +40,7 @@ fn build_example(name: &str, flags: &[&str]) -> PathBuf {
     for file in ["save.c", "check.sh"] {
         fs::copy(source.join(file), directory.join(file)).unwrap();
     }
-    let mut cc = Command::new("cc");
-    assert!(
-        cc.args(["-g", "-o", "save", "save.c"])
-            .args(flags)
-            .current_dir(&directory)
-            .status()
-            .unwrap()
-            .success()
-    );
+    cc(&directory, &[&["-g", "-o", "save", "save.c"], flags].concat());
     directory
 }
 

@@ -2,19 +2,13 @@
 //! man pages and the kernel's source, because the real machine cannot inject these faults.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, scratch_dir};
+use crate::c_compiler::compile_c;
 use crate::programs::clusters::{assert_output, write_cluster};
 
 static PROGRAM: LazyLock<String> = LazyLock::new(|| {
-    let path = scratch_dir("faulted_program").join("faulted");
-    let source = project_root().join("sim/tests/programs/conform/faulted.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O0", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path.display().to_string()
+    compile_c("sim/tests/programs/conform/faulted.c", &["-O0"]).display().to_string()
 });
 
 const LOGS: &str = "run s.toml --seed 1 --logs";

@@ -4,18 +4,15 @@ use std::fs;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, run_scenario, run_wavetank, scratch_dir};
+use crate::c_compiler::compile_c;
+use crate::program::{run_scenario, run_wavetank};
 use crate::programs::syscalls::{assert_matches_native, client_output, write_scenario};
 
 /// The path of the program in `cpu.c`. Rust needs `cc` to link, so it is installed.
 static CPU_PROGRAM: LazyLock<String> = LazyLock::new(|| {
-    let path = scratch_dir("cpu_program").join("cpu");
-    let source = project_root().join("sim/tests/programs/conform/cpu.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O2", "-pthread", "-mrdrnd", "-mrdseed", "-Wall", "-Werror", "-o"])
-        .args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path.display().to_string()
+    compile_c("sim/tests/programs/conform/cpu.c", &["-O2", "-mrdrnd", "-mrdseed"])
+        .display()
+        .to_string()
 });
 
 fn scenario_for(mode: &str) -> String {

@@ -2,22 +2,15 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use crate::program::{project_root, scratch_dir};
+use crate::c_compiler::compile_c;
 use crate::test_dir::{CommandOutput, TestDir};
 
-static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let path = scratch_dir("search_store").join("store");
-    let source = project_root().join("sim/tests/programs/search/store.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O1", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path
-});
+static STORE: LazyLock<PathBuf> =
+    LazyLock::new(|| compile_c("sim/tests/programs/search/store.c", &["-O1"]));
 
 /// A directory with `store`, and with `test.toml`, in which it has `flaw` and crashes at a random time.
 fn project(name: &str, flaw: &str) -> TestDir {

@@ -108,12 +108,12 @@ fn futexes_stops_locks_and_options_match_the_real_kernel() {
 
 #[test]
 fn exec_and_exit_release_futexes_as_the_real_kernel_does() {
-    assert_matches_native("robust", &[&super::cost::compile("robust.c", "robust", &[])], 12);
+    assert_matches_native("robust", &[&super::cost::compile("robust.c", &[])], 12);
 }
 
 #[test]
 fn mappings_of_many_real_files_have_the_right_data() {
-    let program = super::cost::compile("mapped_files.c", "mapped_files", &[]);
+    let program = super::cost::compile("mapped_files.c", &[]);
     assert_matches_native("mapped_files", &[&program], 4);
 }
 

@@ -1,20 +1,14 @@
 //! Tests the faults that hold threads of programs, on the races of
 //! `sim/examples/races`.
 
-use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, run_scenario, scratch_dir};
+use crate::c_compiler::compile_c;
+use crate::program::{project_root, run_scenario};
 use crate::programs::clusters::{assert_output, times_of, write_cluster};
 
-static RACES: LazyLock<String> = LazyLock::new(|| {
-    let path = scratch_dir("races_program").join("races");
-    let source = project_root().join("sim/examples/races/races.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O2", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path.display().to_string()
-});
+static RACES: LazyLock<String> =
+    LazyLock::new(|| compile_c("sim/examples/races/races.c", &["-O2"]).display().to_string());
 
 /// How many of the first `seeds` seeds find a race with these settings.
 fn failing_seeds(settings: &str, seeds: u64) -> usize {
@@ -68,7 +62,7 @@ fn the_steps_of_a_hold_give_the_results_of_the_real_cpu() {
         workload = [{{ kind = 'program', run = 'sleep 80', count = 1 }}]
         cluster.hosts = 1
         cluster.program = '{}'",
-        super::cost::compile("emulated.c", "emulated", &[])
+        super::cost::compile("emulated.c", &[])
     );
     let directory = write_cluster("emulated", &body);
     assert_output(&directory, "run s.toml --trace full", 0, &["prints: all agree"]);

@@ -1,6 +1,7 @@
 //! Helpers that the tests share.
 
 pub mod bystander;
+pub mod c_compiler;
 pub mod excerpt;
 pub mod pages;
 pub mod planted;

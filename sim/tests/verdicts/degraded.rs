@@ -2,20 +2,13 @@
 //! `degraded/service.c` has the modes.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, scratch_dir};
+use crate::c_compiler::compile_c;
 use crate::test_dir::{CommandOutput, TestDir};
 
-static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let path = scratch_dir("degraded_service").join("service");
-    let source = project_root().join("sim/tests/verdicts/degraded/service.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O1", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path
-});
+static SERVICE: LazyLock<PathBuf> =
+    LazyLock::new(|| compile_c("sim/tests/verdicts/degraded/service.c", &["-O1"]));
 
 const BUILT_IN: &str =
     "kind = 'wire_put'\nprotocol = 'http'\nport = 8080\ncount = 100000\nthink = '10ms..50ms'";

@@ -5,19 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::program::{project_root, scratch_dir};
+use crate::c_compiler::compile_c;
 use crate::programs::syscalls::require_tool;
 use crate::seeds::search_from_recorded_seed;
 use crate::test_dir::{CommandOutput, TestDir};
 
-static SERVICE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let path = scratch_dir("recovery_service").join("service");
-    let source = project_root().join("sim/tests/verdicts/recovery/service.c");
-    let mut cc = Command::new("cc");
-    cc.args(["-O1", "-pthread", "-Wall", "-Werror", "-o"]).args([&path, &source]);
-    assert!(cc.status().unwrap().success());
-    path
-});
+static SERVICE: LazyLock<PathBuf> =
+    LazyLock::new(|| compile_c("sim/tests/verdicts/recovery/service.c", &["-O1"]));
 
 const BUILT_IN: &str = "--speaks http --port 8080";
 const CRASH: &str = "[[fault]]\nkind = 'crash'\nwhen = '1s'\nlasts = '100ms'\n";

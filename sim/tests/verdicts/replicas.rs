@@ -2,28 +2,24 @@
 //! service. `replicas/store.c` has the modes.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
+use crate::c_compiler::{cc, compile_c};
 use crate::program::{project_root, scratch_dir};
 use crate::test_dir::{CommandOutput, TestDir};
 
-fn compile(name: &str, sources: &[PathBuf]) -> PathBuf {
-    let path = scratch_dir(&format!("replicas_{name}")).join(name);
-    let mut cc = Command::new("cc");
-    cc.args(["-O1", "-pthread", "-o"]).arg(&path).args(sources);
-    assert!(cc.status().unwrap().success());
-    path
-}
-
-static STORE: LazyLock<PathBuf> = LazyLock::new(|| {
-    compile("store", &[project_root().join("sim/tests/verdicts/replicas/store.c")])
-});
+static STORE: LazyLock<PathBuf> =
+    LazyLock::new(|| compile_c("sim/tests/verdicts/replicas/store.c", &["-O1"]));
 
 static RAFT: LazyLock<PathBuf> = LazyLock::new(|| {
     let directory = project_root().join("sim/benches/shipped_bugs/retold/src");
     let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    compile("raftkv", &Vec::from_iter(files.filter(|it| it.extension().unwrap() == "c")))
+    let sources = Vec::from_iter(files.filter(|it| it.extension().unwrap() == "c"));
+    let mut arguments = vec!["-O1", "-o", "raftkv"];
+    arguments.extend(sources.iter().map(|it| it.to_str().unwrap()));
+    let output = scratch_dir("replicas_raftkv");
+    cc(&output, &arguments);
+    output.join("raftkv")
 });
 
 /// It lasts until the heal, so n2 misses the last writes of the load.

@@ -118,7 +118,7 @@ static void spin_with_backoff(void) {
 
 // The inner loop makes an iteration too long for counters, wherever a proof starts.
 static void spin_slowly_and_count(void) {
-    static volatile long total;
+    [[maybe_unused]] static volatile long total;
     start_thread(set_flag_later);
     while (!flag) {
         total++;

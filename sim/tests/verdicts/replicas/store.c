@@ -96,7 +96,7 @@ static void respond(int fd, char words[][TEXT_MAX], unsigned client) {
     if (is("serves_only_as_primary") && !is_primary && words[0][0] != 'C') {
         reply = "-ERR not the leader\r\n";
     } else if (!strcmp(words[0], "GET")) {
-        snprintf(buffer, sizeof buffer, "$%zu\r\n%s\r\n", value ? strlen(value) : 0, value ? value : "");
+        snprintf(buffer, sizeof buffer, "$%zu\r\n%.60s\r\n", value ? strlen(value) : 0, value ? value : "");
         reply = value ? buffer : "$-1\r\n";
         if (is("stops_reading") && count > recovered_count + 20) reply = "-ERR the reader has stopped\r\n";
     } else if (!strcmp(words[0], "COUNT")) {
