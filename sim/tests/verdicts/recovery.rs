@@ -2,7 +2,6 @@
 //! `recovery/client.bash` reports in several styles.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::LazyLock;
 
 use crate::c_compiler::compile_c;
