@@ -193,10 +193,10 @@ pub(crate) const METRIC_DESCRIPTIONS: &[(&str, &str)] = with_units![
         "The longest time during which clients were waiting and no write or record batch was \
          acknowledged. It runs from the first unacknowledged request to the next \
          acknowledgement, or to the end of the load phase if a client is still waiting. This is \
-         the outage as users see it, whatever its cause. The short form does not say when a write \
-         began, so any request of a client that writes counts as one, which gives an upper bound. The \
-         metric is then absent if failures and waits for replies leave more than half of it, and more \
-         than 1 s, unexplained.",
+         the outage as users see it, whatever its cause. A client that writes also waits while its \
+         other requests fail or get no reply. The short form does not say when a write began, so the \
+         metric is then an upper bound. It is absent if failures and waits for replies leave more \
+         than half of it, and more than 1 s, unexplained.",
     ),
     (
         "wal_written_bytes",

@@ -122,7 +122,7 @@ pub struct OpenRequest {
     pub waited_ns: u64,
 }
 
-/// The requests that a client that prints no invocations has sent since its previous operation.
+/// The requests that a client has sent since its previous operation, without printing an invocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedAttempt {
     /// The virtual time of the first one.
@@ -250,12 +250,12 @@ host::events! {
             /// For how long.
             waited_ns: u64,
         } => Fine, "has waited {waited_ns} ns for {request}";
-        /// A client that prints no invocations has tried an operation.
+        /// A client has sent requests for which it prints no invocation.
         Attempted = "attempted" {
             /// When.
             attempt: ObservedAttempt = untold,
-            /// Whether the client's next event is that operation. If not, its command or the load
-            /// has ended first.
+            /// Whether the client's next event is that operation. If not, they belong to none
+            /// that it prints.
             is_printed: bool = untold,
         } => Fine, "has tried an operation";
         /// A request from the load phase is still open `settle` after all faults were healed.

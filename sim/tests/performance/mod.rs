@@ -6,8 +6,8 @@ mod elections;
 mod experiment;
 mod habits;
 mod ledger;
+mod outages;
 mod programs;
-mod short_form;
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-"""A server that stops replying for a time, and its clients that print the short form.
+"""A server that stops replying for a time, and its clients.
 
 `writer.py serve SECONDS` stalls once, at its fifth request. `writer.py HABIT` is a client.
 """
@@ -26,22 +26,48 @@ def request(timeout: float | None) -> None:
         connection.recv(1)
 
 
+def retry() -> None:
+    while True:
+        try:
+            return request(0.1)
+        except OSError:
+            time.sleep(0.1)
+
+
 def write(habit: str) -> None:
     for number in range(1, 9):
         if habit == "retries":
-            while True:
-                try:
-                    request(0.1)
-                    break
-                except OSError:
-                    time.sleep(0.1)
+            retry()
         else:
             request(0.5 if habit == "exits" else None)
         print(json.dumps({"f": "write", "key": "a", "in": number}), flush=True)
         time.sleep(1.2 if habit == "pauses" else 0.05)
 
 
-if sys.argv[1] == "serve":
+def log(kind: str, f: str, value: int | None) -> None:
+    print(json.dumps({"type": kind, "process": 0, "f": f, "key": f, "value": value}), flush=True)
+
+
+def write_after(step: str) -> None:
+    """Prints invocations. Only the step before each write reaches the server."""
+    for number in range(1, 9):
+        if step == "read":
+            log("invoke", "read", None)
+            request(0.5)
+            log("ok", "read", None)
+        elif step == "retried_login":
+            retry()
+        else:
+            request(0.5 if step == "failing_login" else None)
+        log("invoke", "write", number)
+        time.sleep(0.001)
+        log("ok", "write", number)
+        time.sleep(0.05)
+
+
+if sys.argv[1] == "after":
+    write_after(sys.argv[2])
+elif sys.argv[1] == "serve":
     serve(float(sys.argv[2]))
 elif sys.argv[1] == "subscribes":
     subscription = socket.create_connection(("n1", 7001))

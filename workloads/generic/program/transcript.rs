@@ -119,7 +119,9 @@ impl ClientOutputRecorder {
         }
         // After its last operation, a command that succeeds may only be closing its session.
         let now_ns = self.recorder.now_ns();
-        if let Some(attempt) = self.take_unfinished_attempt(Some(now_ns), code != 0)
+        if self.activity.prints_invocations {
+            self.record_unprinted_stall(code != 0);
+        } else if let Some(attempt) = self.take_unfinished_attempt(Some(now_ns), code != 0)
             && (attempt.has_failed_silently || !self.activity.prints_operations)
         {
             self.recorder.record_attempt(attempt, false);
@@ -148,12 +150,39 @@ impl ClientOutputRecorder {
         Some(request).filter(|request| request.waited_ns >= REPORTED_WAIT_MIN_NS)
     }
 
-    /// The stalled operation that the end of the load interrupts, if the client prints no invocations.
+    /// The stalled requests that the end of the load interrupts, unless an invocation shows them.
     pub(super) fn take_unprinted_attempt(&self, now_ns: u64) -> Option<ObservedAttempt> {
+        if self.activity.prints_invocations {
+            return self.take_unprinted_stall(Some(now_ns), false);
+        }
         // A client that is not waiting is between two retries, or has nothing left to do.
         let ended_ns = self.contacts.current_wait(now_ns).map(|_| now_ns);
         let attempt = self.take_unfinished_attempt(ended_ns, false)?;
         (attempt.ended_ns - attempt.began_ns >= UNPRINTED_ATTEMPT_MIN_NS).then_some(attempt)
+    }
+
+    /// The requests that were not served between two printed operations, as when a client reconnects.
+    fn take_unprinted_stall(
+        &self,
+        cut_off_at_ns: Option<u64>,
+        has_command_failed: bool,
+    ) -> Option<ObservedAttempt> {
+        let times = self.contacts.take_unserved_times(cut_off_at_ns);
+        let (began_ns, ended_ns) = times.filter(|_| self.open_operations.is_empty())?;
+        let waited_ns = ended_ns - began_ns;
+        let attempt = ObservedAttempt {
+            began_ns,
+            ended_ns,
+            waited_ns,
+            has_failed_silently: has_command_failed,
+        };
+        (has_command_failed || waited_ns >= UNPRINTED_ATTEMPT_MIN_NS).then_some(attempt)
+    }
+
+    fn record_unprinted_stall(&self, has_command_failed: bool) {
+        if let Some(attempt) = self.take_unprinted_stall(None, has_command_failed) {
+            self.recorder.record_attempt(attempt, false);
+        }
     }
 
     /// The requests since the last operation. Without `ended_ns`, they end with the last one.
@@ -162,8 +191,7 @@ impl ClientOutputRecorder {
         ended_ns: Option<u64>,
         has_command_failed: bool,
     ) -> Option<ObservedAttempt> {
-        let times = self.contacts.take_request_times();
-        let (began_ns, last_request_ns) = times.filter(|_| !self.activity.prints_invocations)?;
+        let (began_ns, last_request_ns) = self.contacts.take_request_times()?;
         let ended_ns = ended_ns.unwrap_or(last_request_ns);
         // An open wait proves nothing, since some messages get no reply.
         let has_failed_silently = has_command_failed
@@ -211,6 +239,7 @@ impl ClientOutputRecorder {
 
     fn record_event(&mut self, entry: JepsenEvent, write: OutputWriteId) -> Result<(), String> {
         let process = entry.process.unwrap_or_default();
+        self.record_unprinted_stall(false);
         if entry.kind == JepsenEventType::Invoke {
             if let Some(OpenOperation { pending, .. }) = self.open_operations.get(&process) {
                 return Err(format!(

@@ -25,6 +25,7 @@ use seed::event::{ClientEvent, KernelEvent, OpOutcome};
 use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, SOAK_PHASE, ServiceEvent};
 use seed::registry::CheckDefinition;
 
+use super::blocked_writers::BlockedWriters;
 use super::outage::WriteOutageTracker;
 use crate::common::cut_off::{FinishedWaits, UnresolvedFaults, cut_off_metric};
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -77,6 +78,7 @@ struct LatencyMetrics {
     /// The number of writes among `failures` and `unknown_outcomes`.
     writes_failed_or_unknown: u64,
     outage: WriteOutageTracker,
+    blocked_writers: BlockedWriters,
     write_waits: FinishedWaits,
     read_waits: FinishedWaits,
     /// The faults since the request of the last acknowledged write.
@@ -125,6 +127,9 @@ impl LatencyMetrics {
     fn on_invoke(&mut self, at: Time, op: (usize, u64), name: &str) {
         let kind = TimedOpKind::from_name(name);
         self.in_flight.insert(op, (kind, at));
+        if let Some(kind) = kind {
+            self.blocked_writers.on_invoke(op.0, at, kind == TimedOpKind::Write);
+        }
         if kind == Some(TimedOpKind::Write) {
             self.outage.on_invoke(at);
         }
@@ -136,6 +141,9 @@ impl LatencyMetrics {
         let kind = invoked.and_then(|(kind, _)| kind);
         if !is_timed {
             self.on_untimed_return(at, op.0, kind, outcome);
+        }
+        if kind.is_some() {
+            self.blocked_writers.on_return(op.0, at, outcome != OpOutcome::Ok, &self.outage);
         }
         if kind == Some(TimedOpKind::Write) {
             self.outage.on_return(at, outcome == OpOutcome::Ok);
@@ -189,6 +197,11 @@ impl LatencyMetrics {
         }
     }
 
+    fn end_load(&mut self, at: Time) {
+        self.load_ended_at = Some(at);
+        self.blocked_writers.on_cut_off(None, at, &self.outage);
+    }
+
     fn metrics(&self, now: Time) -> Vec<Measure> {
         let mut out = quantile_metrics(
             &self.write_latencies,
@@ -214,10 +227,10 @@ impl LatencyMetrics {
             metric::count("unfinished", unfinished.count() as u64),
             metric::count("writes_failed", self.writes_failed_or_unknown),
         ]);
-        let outage = self.outage.longest_if_known(self.load_ended_at.unwrap_or(now));
+        let end = self.load_ended_at.unwrap_or(now);
+        let outage = self.outage.longest_if_known(end, self.blocked_writers.longest_ns());
         out.extend(outage.map(|value| metric::time("no_ack_max", value)));
         let median = |name| out.iter().find(|m| m.name == name).map_or(0, |m| m.value);
-        let end = self.load_ended_at.unwrap_or(now);
         let cut_off = self.cut_off_metrics(end, median("write_p50"), median("read_p50"));
         out.extend(cut_off);
         out
@@ -282,19 +295,21 @@ impl Check for LatencyMetrics {
                     self.next_attempt = Some(*attempt);
                 } else {
                     self.outage.on_other_attempt(observed.host, *attempt);
+                    self.blocked_writers.on_unprinted(observed.host, *attempt, &self.outage);
                 }
             }
             None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
             None if starts_phase(observed, SOAK_PHASE) => {
                 self.is_soaking = true;
-                self.load_ended_at = Some(observed.at);
+                self.end_load(observed.at);
             }
-            None if ends_load(observed, view) => self.load_ended_at = Some(observed.at),
+            None if ends_load(observed, view) => self.end_load(observed.at),
             None => {
                 if let (Some(KernelEvent::Crashed { .. } | KernelEvent::PowerLost { .. }), None) =
                     (observed.get(), self.load_ended_at)
                 {
                     self.outage.on_killed(observed.host, observed.at);
+                    self.blocked_writers.on_cut_off(Some(observed.host), observed.at, &self.outage);
                 }
                 self.faults_since_write.observe(observed);
                 self.faults_since_read.observe(observed);
@@ -390,12 +405,49 @@ mod tests {
         let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
         check.on_invoke(100, (9, 1), "put");
         check.on_return(140, (9, 1), OpOutcome::Fail);
-        check.on_invoke(150, (9, 2), "get");
-        check.on_return(900, (9, 2), OpOutcome::Ok);
+        check.on_invoke(150, (8, 2), "get");
+        check.on_return(900, (8, 2), OpOutcome::Ok);
         check.load_ended_at = Some(1_000);
-        assert_eq!(metric_value(&check, "no_ack_max"), Some(40), "reads do not extend the outage");
+        assert_eq!(
+            metric_value(&check, "no_ack_max"),
+            Some(40),
+            "a reader does not extend the outage"
+        );
         check.on_invoke(700, (9, 3), "put");
         assert_eq!(metric_value(&check, "no_ack_max"), Some(900), "a retry extends the outage");
+    }
+
+    #[test]
+    fn writer_that_does_not_get_past_a_read_is_in_an_outage() {
+        use OpOutcome::{Fail, Ok};
+        // After a write at 0, each operation has its host, kind, start, end and outcome.
+        let outage_of = |operations: &[(usize, &str, Time, Time, OpOutcome)]| {
+            let mut check = LatencyMetrics::default();
+            let mut events = Vec::new();
+            let all = [(9, "put", 0, 1, Ok)].into_iter().chain(operations.iter().copied());
+            for (id, (host, kind, began, ended, outcome)) in (0..).zip(all) {
+                events.push((began, (host, id), kind, None));
+                events.push((ended, (host, id), kind, Some(outcome)));
+            }
+            events.sort_by_key(|(at, ..)| *at);
+            for (at, op, kind, outcome) in events.into_iter().filter(|(at, ..)| *at < 1_000) {
+                match outcome {
+                    Some(outcome) => check.on_return(at, op, outcome),
+                    None => check.on_invoke(at, op, kind),
+                }
+            }
+            check.end_load(1_000);
+            metric_value(&check, "no_ack_max").unwrap()
+        };
+        let failed = (9, "get", 100, 101, Fail);
+        assert_eq!(outage_of(&[failed, (9, "get", 300, 301, Fail), (9, "get", 500, 501, Ok)]), 401);
+        assert_eq!(outage_of(&[failed, (9, "put", 300, 310, Ok)]), 210);
+        assert_eq!(outage_of(&[(9, "get", 100, 700, Ok)]), 600);
+        assert_eq!(outage_of(&[(9, "get", 100, 5_000, Ok)]), 900, "the load ends first");
+        assert_eq!(outage_of(&[(9, "get", 100, 700, Ok), (8, "put", 499, 500, Ok)]), 400);
+        assert_eq!(outage_of(&[(9, "get", 100, 102, Ok), (9, "put", 900, 901, Ok)]), 2, "a pause");
+        assert_eq!(outage_of(&[(9, "get", 100, 900, Ok), (9, "put", 800, 803, Ok)]), 3, "a poll");
+        assert_eq!(outage_of(&[(8, "get", 100, 700, Fail)]), 1, "a client that never writes");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Checks of what clients observe. They apply to any node whose workload records its operations.
 
 // Shared by the checks below.
+mod blocked_writers;
 pub(crate) mod history;
 mod outage;
 

@@ -3,7 +3,7 @@
 //! acknowledgement, through failures and the pauses after them, to the next acknowledgement. If
 //! there is none, it runs to the end of the load phase, or to the last failure if no client tried
 //! again. Time without any demand does not count. A record counts as requested from the moment it
-//! is submitted to its producer.
+//! is submitted to its producer, and `blocked_writers` adds the writes that a client could not get to.
 //!
 //! The short form does not say when a write began, so the outage lies between two bounds. The lower one
 //! counts printed failures, failed commands and waits for a reply. The upper one takes every request of a
@@ -126,7 +126,7 @@ impl WriteOutageTracker {
     }
 
     /// The longest part of a past period without an acknowledgement for any client.
-    fn longest_gap(&self, began_ns: Time, ended_ns: Time) -> Time {
+    pub(super) fn longest_gap(&self, began_ns: Time, ended_ns: Time) -> Time {
         let gaps = &self.short_form.gaps;
         // The gaps get shorter, so only the first can lose to a later one, by beginning too early.
         let later_gaps = gaps[gaps.partition_point(|(_, end)| *end <= began_ns)..].iter().take(2);
@@ -162,9 +162,9 @@ impl WriteOutageTracker {
         self.longest.max(self.current_until(at))
     }
 
-    /// Returns `no_ack_max` for a load that ends at time `at`.
-    pub(super) fn longest_if_known(&self, at: Time) -> Option<Time> {
-        let lower = self.longest_until(at)?;
+    /// Returns `no_ack_max` for a load that ends at time `at`, given an outage that is known otherwise.
+    pub(super) fn longest_if_known(&self, at: Time, known_ns: Time) -> Option<Time> {
+        let lower = self.longest_until(at)?.max(known_ns);
         let upper = lower.max(self.short_form.upper_bound);
         // Zero means that the writes reached no other host, so that nothing was measured.
         let is_measured = upper > 0 || self.short_form.writers.is_empty();
@@ -219,9 +219,9 @@ mod tests {
     fn long_attempt_without_a_wait_makes_the_outage_unknown() {
         let mut outage = WriteOutageTracker::default();
         acknowledge(&mut outage, ObservedAttempt { waited_ns: 5, ..waiting(0, 2 * SECOND) });
-        assert_eq!(outage.longest_if_known(2 * SECOND), None);
+        assert_eq!(outage.longest_if_known(2 * SECOND, 0), None);
         acknowledge(&mut outage, waiting(3 * SECOND, 8 * SECOND));
-        assert_eq!(outage.longest_if_known(8 * SECOND), Some(5 * SECOND));
+        assert_eq!(outage.longest_if_known(8 * SECOND, 0), Some(5 * SECOND));
     }
 
     #[test]
@@ -235,7 +235,7 @@ mod tests {
             acknowledge(&mut outage, waiting(0, 10));
             hide(&mut outage);
             acknowledge(&mut outage, waiting(3 * SECOND, 3 * SECOND + 10));
-            assert_eq!(outage.longest_if_known(4 * SECOND), None);
+            assert_eq!(outage.longest_if_known(4 * SECOND, 0), None);
         }
     }
 
@@ -244,11 +244,11 @@ mod tests {
         let mut outage = WriteOutageTracker::default();
         outage.on_other_attempt(1, failing(0, 9 * SECOND));
         outage.on_other_attempt(0, failing(6 * SECOND, 7 * SECOND));
-        assert_eq!(outage.longest_if_known(9 * SECOND), None);
+        assert_eq!(outage.longest_if_known(9 * SECOND, 0), None);
         acknowledge(&mut outage, waiting(9 * SECOND, 10 * SECOND));
-        assert_eq!(outage.longest_if_known(10 * SECOND), Some(4 * SECOND));
+        assert_eq!(outage.longest_if_known(10 * SECOND, 0), Some(4 * SECOND));
         outage.on_other_attempt(0, failing(20 * SECOND, 30 * SECOND));
-        assert_eq!(outage.longest_if_known(30 * SECOND), Some(10 * SECOND));
+        assert_eq!(outage.longest_if_known(30 * SECOND, 0), Some(10 * SECOND));
     }
 
     proptest! {
@@ -269,7 +269,7 @@ mod tests {
             for (at, is_return) in events {
                 if is_return { long.on_return(at, true) } else { long.on_invoke(at) }
             }
-            prop_assert_eq!(short.longest_if_known(ended_ns), long.longest_if_known(ended_ns));
+            prop_assert_eq!(short.longest_if_known(ended_ns, 0), long.longest_if_known(ended_ns, 0));
         }
     }
 }

@@ -67,6 +67,8 @@ struct Contacts {
     longest_wait: Option<ServerWait>,
     /// The times of the first and the last request since `take_request_times`.
     request_times_ns: Option<(u64, u64)>,
+    /// From the first to the last exchange that failed or stalled, since `take_unserved_times`.
+    unserved_times_ns: Option<(u64, u64)>,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
     failures: FailureCounts,
@@ -75,6 +77,11 @@ struct Contacts {
 }
 
 impl Contacts {
+    fn on_unserved(&mut self, began_ns: u64, ended_ns: u64) {
+        let first_ns = self.unserved_times_ns.map_or(began_ns, |(it, _)| it.min(began_ns));
+        self.unserved_times_ns = Some((first_ns, ended_ns));
+    }
+
     fn on_request(&mut self, now_ns: Option<u64>) {
         let Some(now_ns) = now_ns else { return };
         self.request_times_ns.get_or_insert((now_ns, now_ns)).1 = now_ns;
@@ -156,6 +163,19 @@ impl ServerContacts {
         self.0.lock().request_times_ns.take()
     }
 
+    /// When the first exchange that failed or stalled since the last call began, and when the last ended.
+    /// With `cut_off_at_ns`, that includes the latest request if it is still waiting then.
+    pub fn take_unserved_times(&self, cut_off_at_ns: Option<u64>) -> Option<(u64, u64)> {
+        let mut contacts = self.0.lock();
+        // An earlier request that waits, such as a subscription, has not held the client up.
+        let latest_ns = contacts.request_times_ns.map(|(_, last_ns)| last_ns);
+        let is_waiting = contacts.connections.values().any(|it| it.waiting_since_ns == latest_ns);
+        if let Some((since_ns, now_ns)) = latest_ns.zip(cut_off_at_ns).filter(|_| is_waiting) {
+            contacts.on_unserved(since_ns, now_ns);
+        }
+        contacts.unserved_times_ns.take()
+    }
+
     /// Why an operation that ends at `now_ns` may not have succeeded. Call it for each operation, so that
     /// none inherits the problem of an earlier one.
     pub fn take_problem(&self, now_ns: u64) -> Option<ReplyEvent> {
@@ -222,11 +242,20 @@ impl Contact {
     fn end_wait(&self, contacts: &mut Contacts) -> Option<u64> {
         let since_ns = contacts.connections.get_mut(&self.id)?.waiting_since_ns.take()?;
         let waited_ns = self.host.virtual_time_ns()? - since_ns;
+        if waited_ns >= REPLY_WAIT_MIN_NS {
+            self.record_unserved(contacts, waited_ns);
+        }
         if contacts.longest_wait.as_ref().is_none_or(|longest| longest.waited_ns < waited_ns) {
             let server = format_endpoint(self.server);
             contacts.longest_wait = Some(ServerWait { server, waited_ns });
         }
         Some(waited_ns)
+    }
+
+    fn record_unserved(&self, contacts: &mut Contacts, waited_ns: u64) {
+        if let Some(now_ns) = self.host.virtual_time_ns() {
+            contacts.on_unserved(now_ns - waited_ns, now_ns);
+        }
     }
 
     pub fn on_established(&self) {
@@ -286,6 +315,9 @@ impl Contact {
                 }
                 (None, None) => Response::Reply,
             };
+            if response != Response::Reply {
+                self.record_unserved(&mut contacts, 0);
+            }
             contacts.last_responses.insert(self.server, response);
         }
     }
@@ -301,6 +333,7 @@ impl Drop for Contact {
             contacts.last_responses.insert(self.server, Response::NoReply);
         }
         if has_given_up || !connection.has_had_reply {
+            self.record_unserved(&mut contacts, 0);
             let response =
                 if connection.is_established { Response::NoReply } else { Response::NoConnection };
             response

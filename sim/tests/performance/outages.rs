@@ -1,4 +1,4 @@
-//! A client that prints no invocations cannot hide an outage.
+//! No habit of a client can hide an outage.
 
 use serde_json::Value;
 
@@ -68,4 +68,20 @@ fn message_that_needs_no_reply_is_no_stall() {
     let run = run("subscriber", "subscribes", 0, 1);
     assert_eq!(run["verdict"], "pass");
     assert!(outage_ms(&run) < 50.0, "{run}");
+}
+
+#[test]
+fn request_that_precedes_each_write_shows_the_outage() {
+    for step in ["read", "login", "failing_login", "retried_login"] {
+        let stalled = run(&format!("stalled_{step}"), &format!("after {step}"), 2, 6);
+        assert!((1_800.0..2_300.0).contains(&outage_ms(&stalled)), "{step}: {stalled}");
+    }
+    let calm = run("calm_read", "after read", 0, 1);
+    assert!(outage_ms(&calm) < 50.0, "{calm}");
+}
+
+#[test]
+fn login_that_hangs_until_the_end_is_an_outage() {
+    let run = run("hung_login", "after login", 1_000, 1);
+    assert!(outage_ms(&run) > 4_000.0, "{run}");
 }
