@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use events::terminal::displayed_lines;
 use events::{PartialLineEvent, ProgramEvent};
 use host::LinePattern;
 use host::settings::Setting;
@@ -43,7 +44,8 @@ impl NeverPrinted {
     /// Checks the lines that `host` will never complete.
     fn check_partial_lines(&mut self, view: &CheckView<'_>, host: usize) -> Result<(), Finding> {
         let lines: Vec<_> = self.partial_lines.extract_if(.., |key, _| key.0 == host).collect();
-        lines.iter().try_for_each(|(_, line)| self.check_line(view, host, line.trim_end()))
+        let mut lines = lines.iter().flat_map(|(_, line)| displayed_lines(line));
+        lines.try_for_each(|line| self.check_line(view, host, &line))
     }
 }
 

@@ -12,6 +12,7 @@ mod names;
 mod program;
 mod reply;
 mod role;
+pub mod terminal;
 
 pub use assertion::{Assertion, AssertionEvent, AssertionKind};
 pub use corruption::reports_corruption;

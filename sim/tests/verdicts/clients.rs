@@ -465,3 +465,17 @@ fn allowing_stale_reads_allows_nothing_else() {
         );
     }
 }
+
+#[test]
+fn patterns_and_reports_see_a_line_without_its_colours() {
+    let dir = TestDir::new("coloured");
+    dir.write_client_script(&[r#"{"f": "write", "key": "a", "in": 1}"#], &[]);
+    // The second line is never terminated.
+    for end in [r"\n", ""] {
+        let server = format!(r#"sh -c 'printf "\033[31mERROR\033[0m no index{end}"; sleep 1000'"#);
+        dir.write_scenario(&server, "[check]\nalways = []\nnever_printed = '^ERROR no'\n");
+        let output = dir.run_wavetank("run test.toml --trace short");
+        output.assert_exit_and_phrases(1, &["ERROR no index"]);
+        assert!(!output.raw_text.contains("[31m"), "{}", output.raw_text);
+    }
+}

@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use events::terminal::displayed_lines;
 use host::internal::certificates::{certificate_hint, rejects_certificate};
 use host::{Host, NoteKind};
 
@@ -22,7 +23,7 @@ const LINE_BYTES_MAX: usize = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct OutputLine<'a> {
-    /// The line without trailing white space.
+    /// The line as a terminal shows it, without trailing white space.
     pub text: &'a str,
     /// Whether it went to stdout rather than stderr.
     pub is_stdout: bool,
@@ -94,14 +95,21 @@ impl Output {
             self.host.emit(PartialLineEvent::Ended { pid, is_stdout: self.is_stdout() });
         }
         let bytes = std::mem::take(&mut pending.bytes);
-        let text = String::from_utf8_lossy(&bytes);
-        let line = OutputLine {
-            text: text.trim_end(),
-            is_stdout: self.is_stdout(),
-            write: pending.writes,
-            is_terminated: bytes.ends_with(b"\n"),
-        };
-        let (pid, tid) = pending.writer;
+        let texts = displayed_lines(&String::from_utf8_lossy(&bytes));
+        for (number, text) in (1..).zip(&texts) {
+            let is_terminated = number < texts.len() || bytes.ends_with(b"\n");
+            let line = OutputLine {
+                text,
+                is_stdout: self.is_stdout(),
+                write: pending.writes,
+                is_terminated,
+            };
+            self.deliver_line(line, pending.writer);
+        }
+    }
+
+    fn deliver_line(&self, line: OutputLine<'_>, writer: (Pid, Pid)) {
+        let (pid, tid) = writer;
         self.log.write(self.source, pid, tid, line.text);
         if rejects_certificate(line.text) {
             self.host.note(NoteKind::Hint, &certificate_hint(self.host.clock().wall().date()));

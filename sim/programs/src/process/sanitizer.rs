@@ -22,14 +22,14 @@ impl SanitizerOutput {
         }
         if self.unfinished.is_none() {
             memchr::memmem::find(data, b"Sanitizer: ")?;
-            let text = String::from_utf8_lossy(data);
+            let text = displayed_text(data);
             let starts_report = ["ERROR: ", "WARNING: "].iter().any(|label| {
                 text.split(label).skip(1).any(|rest| sanitizer_and_message(rest).is_some())
             });
             self.unfinished = starts_report.then(|| (fd, String::new()));
         }
         let (_, report) = self.unfinished.as_mut().filter(|(report_fd, _)| *report_fd == fd)?;
-        let text = String::from_utf8_lossy(data);
+        let text = displayed_text(data);
         if report.len() < REPORT_BYTES_MAX {
             report.push_str(&text);
         }
@@ -43,7 +43,7 @@ impl SanitizerOutput {
 /// Recognises UBSan's `file.c:3:7: runtime error: ...`, which by default has no summary.
 fn undefined_behaviour(data: &[u8]) -> Option<(SanitizerEvent, String)> {
     memchr::memmem::find(data, b" runtime error: ")?;
-    let text = without_colours(&String::from_utf8_lossy(data));
+    let text = displayed_text(data);
     let (location, message) = text.lines().next()?.split_once(": runtime error: ")?;
     let (file, line_and_column) = location.split_once(':').unwrap_or_default();
     let is_source_location = file.parse::<u32>().is_err()
@@ -56,11 +56,9 @@ fn undefined_behaviour(data: &[u8]) -> Option<(SanitizerEvent, String)> {
     Some((SanitizerEvent::Report { sanitizer, summary: format!("{message} at {location}") }, text))
 }
 
-/// Removes the escape sequences of the option `color=always`.
-fn without_colours(text: &str) -> String {
-    let mut parts = text.split("\x1b[");
-    let first = parts.next();
-    first.into_iter().chain(parts.filter_map(|part| Some(part.split_once('m')?.1))).collect()
+/// With the option `color=always`, a report has escape sequences.
+fn displayed_text(data: &[u8]) -> String {
+    events::terminal::without_escapes(&String::from_utf8_lossy(data)).into_owned()
 }
 
 /// Splits `AddressSanitizer: heap-use-after-free ...`.

@@ -2,6 +2,7 @@
 //! seed. So only the run that is shown to the user records it, and no digest of that run is compared.
 
 use events::ProgramEvent;
+use events::terminal::displayed_lines;
 use harness::mode::RecordOutput;
 use host::{Host, Mutex};
 
@@ -27,8 +28,8 @@ impl Output {
         let Some(buffer) = &self.0 else { return };
         let Some(end) = buffer.lock().iter().rposition(|byte| *byte == b'\n') else { return };
         let lines: Vec<u8> = buffer.lock().drain(..=end).collect();
-        for line in String::from_utf8_lossy(&lines).lines() {
-            host.emit(ProgramEvent::Printed { text: line.to_string() });
+        for text in String::from_utf8_lossy(&lines).lines().flat_map(displayed_lines) {
+            host.emit(ProgramEvent::Printed { text });
         }
     }
 }
