@@ -87,9 +87,8 @@ host::settings! {
         within: Duration = "2s", "1ms..1h";
         /// The percentage of writes that are deletes.
         deletes: Ratio = "0%";
-        /// Whether a delete counts as acknowledged only if its reply is not 202, 404 or the value, and
-        /// the server refuses unknown commands, which for `http` are `PURGE` and `POST`. Otherwise its
-        /// outcome is unknown.
+        /// Whether the server may lack deletes and `create_with`. A reply that does not say that one
+        /// took effect, such as 404, then counts only if a read confirms it.
         doubts_deletes: bool = "off";
         /// The size to which values are padded. Without padding, a value has about 6 bytes.
         value_size: Size = "0B", "0B..64MiB";

@@ -82,6 +82,7 @@ impl ReplyMonitor {
 
     /// `data` arrives.
     pub fn on_reply(&mut self, now_ns: u64, data: &[u8]) -> Option<ServerProblem> {
+        let data = if self.is_http { after_interim_responses(data)? } else { data };
         let idle_since_ns = std::mem::replace(&mut self.last_reply_ns, now_ns);
         // Only the start of a reply has its status.
         let requested_ns = self.waiting_since_ns.take()?;
@@ -120,6 +121,16 @@ impl ReplyMonitor {
         let waited_ns = now_ns.saturating_sub(self.waiting_since_ns?);
         (waited_ns >= SILENCE_NS_MIN).then_some(ServerProblem::Silence(waited_ns))
     }
+}
+
+/// Skips `100 Continue` and the like, which say nothing of the outcome. `None` if nothing follows yet.
+fn after_interim_responses(mut data: &[u8]) -> Option<&[u8]> {
+    while let Some([b'0', b'0' | b'2'..=b'9', ..]) = data.strip_prefix(b"HTTP/1.1 1")
+        && let Some(end) = data.windows(4).position(|bytes| bytes == b"\r\n\r\n")
+    {
+        data = Some(&data[end + 4..]).filter(|rest| !rest.is_empty())?;
+    }
+    Some(data)
 }
 
 /// Recognises the errors of HTTP, Redis and memcached. A redirect, a conflict, a limit and an unavailable
@@ -167,6 +178,7 @@ mod tests {
     fn only_a_failure_of_the_server_is_an_error() {
         for (reply, expected) in [
             ("HTTP/1.1 500 Oops", "replies `HTTP 500`"),
+            ("HTTP/1.1 103 Hint\r\nLink: a\r\n\r\nHTTP/1.1 500 Oops", "replies `HTTP 500`"),
             ("HTTP/1.0 502 Bad Gateway", "replies `HTTP 502`"),
             ("\x01\x02 junk", "sends a reply that is not HTTP"),
             ("HTTP/1.1 503 Busy", "refusal"),

@@ -12,9 +12,7 @@ use seed::workload::Client;
 
 use super::{RETRY_PAUSE, WirePutParams, value};
 use crate::generic::reporter::HistoryRecorder;
-use crate::generic::wire::{
-    ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol, has_http_status,
-};
+use crate::generic::wire::{ServiceConnection, ServiceRequest, ServiceResponse, WireProtocol};
 
 /// The maximum number of distinct errors that a client reports.
 const REPORTED_ERRORS_MAX: usize = 5;
@@ -27,9 +25,6 @@ const TIMEOUT_PER_LATENCY: u32 = 8;
 /// The adaptive timeout of the first request.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// The key for unknown commands. It is not in the history, because a server may take one for a write.
-const CONTROL_KEY: &str = "control";
-
 /// The outcome of sending a request.
 pub(super) enum SendOutcome {
     Response(ServiceResponse),
@@ -41,7 +36,12 @@ pub(super) enum SendOutcome {
 
 impl SendOutcome {
     pub fn is_success(&self) -> bool {
-        matches!(self, SendOutcome::Response(ServiceResponse::Done | ServiceResponse::Value(_)))
+        matches!(
+            self,
+            SendOutcome::Response(
+                ServiceResponse::Done | ServiceResponse::Vague | ServiceResponse::Value(_)
+            )
+        )
     }
 
     pub fn has_response(&self) -> bool {
@@ -109,8 +109,6 @@ pub(super) struct WireClient {
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
     doubts_deletes: bool,
-    /// See [`ServiceConnection::last_reply`].
-    last_reply: Vec<u8>,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -137,7 +135,6 @@ impl WireClient {
             number: 0,
             doubts_disk_errors: params.swarm,
             doubts_deletes: params.doubts_deletes,
-            last_reply: Vec::new(),
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -200,12 +197,9 @@ impl WireClient {
     ) -> SendOutcome {
         let pending = self.recorder.record_invocation(id, recorded);
         let outcome = self.send(request).await;
-        let is_doubted = match request {
-            ServiceRequest::Delete { key } if self.doubts_deletes => {
-                !self.is_delete_confirmed(key).await
-            }
-            _ => false,
-        };
+        let is_doubted = self.doubts_deletes
+            && matches!(outcome, SendOutcome::Response(ServiceResponse::Vague))
+            && !self.has_taken_effect(request).await;
         // A server that has met a full disk in the middle of a write seldom says that it is in doubt.
         let follows_disk_error = || {
             self.doubts_disk_errors
@@ -213,8 +207,10 @@ impl WireClient {
                 && self.client.has_recent_injected_error()
         };
         let kind = match outcome {
-            SendOutcome::Response(ServiceResponse::Done) if is_doubted => JepsenEventType::Info,
-            SendOutcome::Response(ServiceResponse::Done) => JepsenEventType::Ok,
+            _ if is_doubted => JepsenEventType::Info,
+            SendOutcome::Response(ServiceResponse::Done | ServiceResponse::Vague) => {
+                JepsenEventType::Ok
+            }
             _ if outcome.had_no_effect() && !follows_disk_error() => JepsenEventType::Fail,
             _ => JepsenEventType::Info,
         };
@@ -222,43 +218,15 @@ impl WireClient {
         outcome
     }
 
-    /// Whether the reply to the last delete says that the key is gone, and is not that of a handler for
-    /// any request.
-    async fn is_delete_confirmed(&mut self, key: &str) -> bool {
-        let reply = std::mem::take(&mut self.last_reply);
-        if has_http_status(&reply, &[b"202", b"404"]) {
-            return false;
-        }
-        // A handler that takes the delete for a read returns the value. One that takes it for a write
-        // leaves an empty value, which every reply contains.
+    /// Whether a read shows that a delete has removed its key, or that another command has created it.
+    async fn has_taken_effect(&mut self, request: ServiceRequest<'_>) -> bool {
+        let (key, must_exist) = match request {
+            ServiceRequest::Delete { key } => (key, false),
+            ServiceRequest::RedisWrite(words) => (words[1], true),
+            _ => unreachable!("the reply to a put or a get is never vague"),
+        };
         let read = self.send(ServiceRequest::Get { key }).await;
-        if let SendOutcome::Response(ServiceResponse::Value(Some(value))) = &read
-            && String::from_utf8_lossy(&reply).contains(value)
-        {
-            return false;
-        }
-        read.is_success() && self.refuses_unknown_commands().await
-    }
-
-    async fn refuses_unknown_commands(&mut self) -> bool {
-        // For a missing key, a handler for any request may refuse too.
-        if !self.send(ServiceRequest::Put { key: CONTROL_KEY, value: "1" }).await.is_success() {
-            return false;
-        }
-        for command in self.protocol.unknown_commands() {
-            let outcome = self.send(ServiceRequest::Unknown { command, key: CONTROL_KEY }).await;
-            // Other statuses say that the server is busy or broken, whatever the command.
-            let is_refused = match self.protocol {
-                WireProtocol::Http => {
-                    has_http_status(&self.last_reply, &[b"400", b"404", b"405", b"501"])
-                }
-                _ => outcome.is_rejected_with(&[""]),
-            };
-            if !is_refused {
-                return false;
-            }
-        }
-        true
+        matches!(read, SendOutcome::Response(ServiceResponse::Value(found)) if found.is_some() == must_exist)
     }
 
     pub async fn get(&mut self, id: u64, key: &str) -> SendOutcome {
@@ -314,15 +282,15 @@ impl WireClient {
 
     async fn send_until(&mut self, deadline: Mono, request: ServiceRequest<'_>) -> SendOutcome {
         let clock = self.client.host.clock();
-        self.last_reply.clear();
         let Some(mut stream) = self.connect(deadline).await else {
             self.report_no_response("cannot connect to");
             return SendOutcome::Unsent;
         };
         let result = clock.timeout(deadline.since(clock.now()), stream.call(request)).await;
-        let is_served =
-            matches!(result, Some(Ok(ServiceResponse::Done | ServiceResponse::Value(_))));
-        self.last_reply = std::mem::take(&mut stream.last_reply);
+        let is_served = matches!(
+            result,
+            Some(Ok(ServiceResponse::Done | ServiceResponse::Vague | ServiceResponse::Value(_)))
+        );
         self.problem = stream.take_problem().filter(|_| !is_served);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {

@@ -194,7 +194,7 @@ impl<'a> Probe<'a> {
             }
             self.next_use = KeyUse::DeleteOld;
         }
-        if self.params.deletes.0 > 0 {
+        if self.params.deletes.0 > 0 && !self.params.doubts_deletes {
             let outcome = connection.delete(attempt, &old_key).await;
             if outcome.may_be_from_replica() {
                 // If the host has just become a replica, the next write shows that.
