@@ -33,7 +33,7 @@ use application_faults::{
 use cluster_faults::cluster_faults;
 use fitting::SettledKeys;
 use paths::ProjectPaths;
-pub use probe::ProbeReport;
+pub use probe::{ProbeFailure, ProbeReport};
 
 /// A protocol that the built-in clients speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

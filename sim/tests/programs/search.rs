@@ -226,32 +226,32 @@ fn failure_that_needs_many_large_values_is_a_bug_and_no_limit() {
 }
 
 #[test]
-fn delete_that_a_server_confirms_must_take_effect() {
+fn large_value_that_is_stored_in_part_fails_the_storm() {
+    let dir = project("cut_value", "none");
+    storm(&dir, "--calm --duration 1s --seed 0", "large_reads_are_cut")
+        .assert_exit_and_phrases(1, &["failed in a probe", "--set value_size=16KiB"]);
+    storm(&dir, "--calm --duration 1s --seed 0 --set value_size=16KiB", "large_reads_are_cut")
+        .assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
+fn delete_that_a_server_acknowledges_must_take_effect() {
     let dir = project("ignored_delete", "none");
     let options = "--calm --duration 1s --seed 0 --set value_size=0B";
-    storm(&dir, options, "confirmed_delete_is_ignored")
-        .assert_exit_and_phrases(1, &["failed in a probe", "acknowledged writes lost"]);
+    for server in ["unknown_method_gets_200", "any_method_is_a_put"] {
+        storm(&dir, options, server).assert_exit_and_phrases(
+            1,
+            &["failed in a probe", "acknowledged writes lost", "--set deletes=0%"],
+        );
+    }
+    storm(&dir, &format!("{options} deletes=0%"), "unknown_method_gets_200")
+        .assert_exit_and_phrases(0, &[]);
 }
 
 #[test]
-fn server_without_deletes_may_seem_to_acknowledge_one() {
-    assert_deletes_are_left_out(
-        "no_deletes",
-        ["unknown_method_gets_200", "delete_has_no_route", "any_method_is_a_put"],
-    );
-}
-
-#[test]
-fn refusal_that_is_not_the_handlers_does_not_confirm_a_delete() {
-    assert_deletes_are_left_out(
-        "other_refusals",
-        ["library_and_200_by_default", "library_and_read_by_default", "busy_for_unknown_methods"],
-    );
-}
-
-fn assert_deletes_are_left_out(name: &str, servers: [&str; 3]) {
-    let dir = project(name, "none");
-    for server in servers {
+fn missing_route_and_closed_connection_are_refusals() {
+    let dir = project("no_deletes", "none");
+    for server in ["delete_has_no_route", "delete_closes_connection"] {
         storm(&dir, "--calm --duration 1s --seed 0 --set value_size=0B", server)
             .assert_exit_and_phrases(0, &["left out: deletes"]);
     }
@@ -269,15 +269,15 @@ fn new_version_must_handle_what_the_previous_one_does() {
     };
     upgrade("none", "large_reads_are_cut")
         .assert_exit_and_phrases(1, &["failed in a probe", "previous_run="]);
-    for fixed_flaw in ["small_puts_only", "confirmed_delete_is_ignored", "large_value_traps"] {
+    for fixed_flaw in ["small_puts_only", "unknown_method_gets_200", "large_value_traps"] {
         upgrade(fixed_flaw, "none").assert_exit_and_phrases(0, &["left out"]);
     }
-    for (old_flaw, code) in [("confirmed_delete_is_ignored", 1), ("large_value_traps", 3)] {
+    for (old_flaw, code) in [("unknown_method_gets_200", 1), ("large_value_traps", 3)] {
         upgrade(old_flaw, old_flaw).assert_exit_and_phrases(code, &["failed in a probe"]);
     }
     upgrade("small_puts_only", "small_puts_only").assert_exit_and_phrases(0, &["left out"]);
     let output = upgrade("none", "small_puts_only");
-    assert!(output.raw_text.contains("the new version's probe"), "{}", output.raw_text);
+    assert!(output.raw_text.contains("only the new version refuses"), "{}", output.raw_text);
     upgrade("none", "needs_old_data").assert_exit_and_phrases(0, &["the probe of the new version"]);
     upgrade("none", "none").assert_exit_and_phrases(0, &[]);
 }
@@ -290,7 +290,7 @@ fn shrunk_plan_names_the_final_fault() {
 }
 
 #[test]
-fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
+fn crash_or_exit_in_a_probe_fails_the_storm() {
     let dir = project("probe_crash", "none");
     let options = "--duration 1s --calm --seed 0";
     for (flaw, signal) in
@@ -299,7 +299,8 @@ fn crash_in_a_probe_fails_the_storm_and_an_exit_is_named() {
         storm(&dir, options, flaw).assert_exit_and_phrases(3, &["failed in a probe", signal]);
     }
     storm(&dir, options, "large_value_exits")
-        .assert_exit_and_phrases(0, &["left out: values of 128KiB", "n1 exited with 7"]);
+        .assert_exit_and_phrases(2, &["failed in a probe", "exited with 7"]);
+    storm(&dir, options, "large_value_hangs").assert_exit_and_phrases(2, &["failed in a probe"]);
 }
 
 #[test]

@@ -258,7 +258,7 @@ impl StormArgs {
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
     let baseline = args.findings.baseline()?;
-    let (scenario_path, ProbeReport { omissions, failing_settings, .. }) =
+    let (scenario_path, ProbeReport { omissions, failure: probe_failure, .. }) =
         args.to_storm(session)?.write_probed_scenario(
             session,
             args.save.as_deref(),
@@ -274,7 +274,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
     let mut findings = args.findings.clone();
-    let has_failed_probe = failing_settings.is_some();
+    let has_failed_probe = probe_failure.is_some();
     if has_failed_probe {
         // No fault is tested then, so the storm can neither pass nor show that a known failure is gone.
         findings.new_only = false;
@@ -302,12 +302,18 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     config.budget_seeds_min =
         runs_for_baseline.map_or(0, |runs| runs.end.div_ceil(config.shard.shard_count));
     config.has_generated_scenario = args.runner.out.is_some();
-    if let Some(settings) = failing_settings {
-        print_stderr(
+    if let Some(failure) = probe_failure {
+        let advice = match failure.opt_out.as_str() {
+            "" => "To skip the probe, pass `--set value_size=0B deletes=0%`".to_string(),
+            opt_out => {
+                format!("If the server is not meant for such requests, pass `--set {opt_out}`")
+            }
+        };
+        print_stderr(&format!(
             "note: the server failed in a probe without faults, so only that run follows, and it cannot \
-             be a known failure. To test without the probe, pass `--set value_size=SIZE deletes=SHARE`\n",
-        );
-        config.run_spec.overrides.settings.extend(settings);
+             be a known failure. {advice}\n"
+        ));
+        config.run_spec.overrides.settings.extend(failure.settings);
         config.run_spec.search = false;
         config.seeds = Some(0..1);
         config.shard = Shard::default();

@@ -8,7 +8,7 @@ use seed::internal::charges_computation;
 use seed::scenario::Scenario;
 
 use super::pace::{LoadLength, Pace};
-use super::probe::{self, WantedAbilities};
+use super::probe::{self, Prober, WantedAbilities};
 use super::{ClientProtocol, ProbeReport, StormConfig, timing};
 use crate::costs::COSTS_KEY;
 use crate::error::Error;
@@ -82,24 +82,26 @@ impl StormConfig {
             fitted.probe_report.timing = timing;
             if self.client_command.is_none() {
                 let (built, name) = fitted.build_in(session, path)?;
-                let report = probe::probe_server(
-                    &built,
-                    &name,
-                    settings,
-                    &uncharged,
-                    fitted.wanted_abilities()?,
-                )?;
-                fitted.probe_report = ProbeReport { timing, ..report };
+                let wanted = fitted.wanted_abilities()?;
+                let prober = Prober {
+                    session: &built,
+                    scenario: &name,
+                    user_settings: settings,
+                    overrides: &uncharged,
+                    wanted,
+                };
+                fitted.probe_report = ProbeReport { timing, ..prober.probe_server()? };
                 let new_version = fitted.without_previous_version();
                 if !new_version.is_empty() {
-                    probe::probe_new_version(
-                        &built,
-                        &name,
-                        settings,
-                        &[new_version, uncharged].concat(),
-                        fitted.wanted_abilities()?,
-                        &mut fitted.probe_report,
-                    )?;
+                    let overrides = &[new_version, uncharged.clone()].concat();
+                    let wanted = WantedAbilities {
+                        create_command: false,
+                        loops: false,
+                        bugs: true,
+                        ..wanted
+                    };
+                    Prober { overrides, wanted, ..prober }
+                        .probe_new_version(&mut fitted.probe_report)?;
                 }
             }
         }

@@ -148,20 +148,15 @@ static void serve(int fd) {
     if (has("delete_after_large_value_aborts") && request[0] == 'D' && lseek(log_fd, 0, SEEK_END) > 70000) abort();
     if (has("last_key_unreadable") && has_recovered && strstr(request, "-new3 ")) return reply(fd, 500, "", 0);
     if (has("large_value_exits") && length > 70000) exit(7);
+    if (has("large_value_hangs") && length > 70000) pause();
     struct entry *old = find(header.key);
-    // A library that refuses the methods that it does not know, under a handler that knows few.
-    if (strstr(flaw, "library_") && strncmp(request, "PURGE", 5) == 0) return reply(fd, 501, "", 0);
-    if (has("library_and_200_by_default") && request[0] != 'G' && length == 0) return reply(fd, 200, "", 0);
-    if (has("library_and_read_by_default") && strncmp(request, "POST", 4) == 0) return reply(fd, 400, "", 0);
-    if (has("busy_for_unknown_methods") && request[0] != 'G' && length == 0)
-        return reply(fd, request[0] == 'D' ? 200 : 503, "", 0);
-    if (request[0] == 'G' || (has("library_and_read_by_default") && request[0] == 'D')) {
+    if (request[0] == 'G') {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
         if (has("large_reads_are_cut") && old->header.length > 65536) return reply(fd, 200, old->value, 65536);
         return reply(fd, 200, old->value, old->header.length);
     }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
-    if (has("confirmed_delete_is_ignored") && length == 0) return reply(fd, request[0] == 'D' ? 200 : 405, "", 0);
+    if (has("delete_closes_connection") && request[0] == 'D') return;
     if (has("delete_has_no_route") && length == 0) return reply(fd, request[0] == 'D' ? 404 : 405, "", 0);
     if (has("unknown_method_gets_200") && length == 0) return reply(fd, 200, "", 0);
     if (has("any_method_is_a_put") && request[0] == 'D') {
