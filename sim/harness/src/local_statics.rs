@@ -88,11 +88,33 @@ fn local_crates(package: &Path) -> Option<BTreeSet<String>> {
 /// `executable` is the file of this process, and `test_crate` the crate that has its `main`. Without
 /// cargo's environment, only that crate is known. A stripped executable has no statics.
 pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<LocalStatic> {
-    let Ok(file) = object::File::parse(executable) else { return Vec::new() };
     let package = std::env::var_os("CARGO_MANIFEST_DIR");
     let mut crates = package.and_then(|it| local_crates(it.as_ref())).unwrap_or_default();
     crates.insert(test_crate.to_string());
+    find_in_crates(executable, load_address, &crates, "")
+}
 
+/// The statics with a [`LocalStatic::name`], one for each version of their crate.
+pub fn find_named(executable: &[u8], load_address: usize, name: &str) -> Vec<LocalStatic> {
+    let (crate_name, declared) = name.split_once("::").expect("a name starts with its crate");
+    let crates = BTreeSet::from([crate_name.to_string()]);
+    find_in_crates(executable, load_address, &crates, declared)
+}
+
+/// Whether the mangled name of any symbol contains `part`.
+pub fn has_symbol(executable: &[u8], part: &str) -> bool {
+    let file = object::File::parse(executable);
+    file.is_ok_and(|file| file.symbols().any(|it| it.name().is_ok_and(|name| name.contains(part))))
+}
+
+/// Only symbols that contain `part` are demangled.
+fn find_in_crates(
+    executable: &[u8],
+    load_address: usize,
+    crates: &BTreeSet<String>,
+    part: &str,
+) -> Vec<LocalStatic> {
+    let Ok(file) = object::File::parse(executable) else { return Vec::new() };
     let describe = |symbol: object::Symbol<'_, '_>| {
         let section = file.section_by_index(symbol.section_index()?).ok()?;
         let initial = match section.name().ok()? {
@@ -107,6 +129,7 @@ pub fn find(executable: &[u8], load_address: usize, test_crate: &str) -> Vec<Loc
     };
     let symbols = file.symbols().filter(|it| it.kind() == SymbolKind::Data);
     let symbols = symbols.filter(|it| (1..=BYTES_MAX).contains(&it.size()));
+    let symbols = symbols.filter(|it| it.name().is_ok_and(|name| name.contains(part)));
     let mut statics: Vec<_> = symbols.filter_map(describe).collect();
     statics.sort_by_key(|it| it.address);
     statics.dedup_by_key(|it| it.address);

@@ -31,7 +31,7 @@ pub use crate::plan::released::printed_pattern_in;
 pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
 pub use crate::run::drawn::{cuts_off_minority, drawn_settings};
 pub use crate::run::setup::final_fault_of;
-pub use crate::run::simulate::{try_run, try_run_until};
+pub use crate::run::simulate::{try_run, try_run_until, wrap_executors};
 pub use crate::run_queries::{is_host_stopping, is_madsim_net_used};
 pub use crate::scenario::details::{
     aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
@@ -46,7 +46,7 @@ pub use crate::series::{
     SeriesUnit,
 };
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind, path_pattern, site_stem};
-pub use crate::std_clocks::{StdClock, StdClocks, has_own_date, true_realtime};
+pub use crate::std_clocks::{StdClock, StdClocks, true_realtime};
 pub use crate::trigger::TriggerSource;
 pub use crate::unsupported::USE_PROCESSES;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use crate::scenario::date::StartDate;
 use crate::shared::world_if_available;
 
 /// A clock of `clock_gettime`.
@@ -76,9 +75,4 @@ pub fn true_realtime() -> Option<Duration> {
     let mut world = world_if_available()?;
     world.env.scheduler.sync_with_madsim();
     Some(Duration::from_nanos(world.clocks.true_wall_ns(world.now())))
-}
-
-/// Whether the scenario of this thread's run has chosen another date than the default.
-pub fn has_own_date() -> bool {
-    world_if_available().is_some_and(|it| it.clocks.true_wall_ns(0) != StartDate::DEFAULT.unix_ns())
 }

@@ -19,6 +19,7 @@ pub(crate) mod sockets;
 pub(crate) mod statics;
 mod stdio;
 pub(crate) mod thread;
+pub(crate) mod unseeded_libraries;
 
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::os::unix::ffi::OsStrExt;
@@ -180,8 +181,7 @@ hooks! {
             out.write(libc::timeval { tv_sec: time.as_secs() as _, tv_usec: time.subsec_micros() as _ });
             0
         });
-    // Released tests may depend on the real date here, as OpenSSL does to check a certificate.
-    fn time(out: *mut libc::time_t) -> libc::time_t, if is_simulated() && seed::internal::has_own_date() =>
+    fn time(out: *mut libc::time_t) -> libc::time_t =>
         clocks::read(libc::CLOCK_REALTIME).map(|time| {
             out.as_mut().into_iter().for_each(|out| *out = time.as_secs() as _);
             time.as_secs() as _

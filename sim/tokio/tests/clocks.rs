@@ -93,6 +93,12 @@ fn sleep_is_never_early_by_the_standard_clock() {
         .run();
 }
 
+#[allow(unsafe_code)]
+fn libc_time() -> u64 {
+    // SAFETY: the argument may be null.
+    unsafe { libc::time(std::ptr::null_mut()) as u64 }
+}
+
 #[test]
 fn date_is_fixed_unless_it_is_set() {
     for (date, expected) in [(None, 1_767_225_600), (Some("2031-02-03T04:05:00Z"), 1_927_857_900)] {
@@ -100,6 +106,8 @@ fn date_is_fixed_unless_it_is_set() {
             Sim::new().hosts(1, |_| tell_time()).seeds(0..1).script(move |_| async move {
                 let expected = UNIX_EPOCH + Duration::from_secs(expected);
                 assert!(SystemTime::now().duration_since(expected)? < ms(2_000));
+                let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH)?;
+                assert_eq!(libc_time(), since_epoch.as_secs());
                 Ok(())
             });
         if let Some(date) = date {

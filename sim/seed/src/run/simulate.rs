@@ -10,8 +10,8 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::panic::resume_unwind;
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 
 use host::backend::Attachment;
 use host::internal::invariants::SelfCheck;
@@ -42,6 +42,25 @@ use crate::scenario::Scenario;
 use crate::shared::MadsimPlugin;
 use crate::unsupported;
 use crate::world::MadsimFsState;
+
+/// Takes the seed, and calls the executor of its run exactly once.
+type ExecutorWrapper = fn(u64, &mut dyn FnMut());
+
+static EXECUTOR_WRAPPER: OnceLock<ExecutorWrapper> = OnceLock::new();
+
+/// Makes `wrapper` enclose all node code of each later run in this process, on the run's thread. It
+/// does not enclose the control runs of a verdict, so it may hold a lock.
+pub fn wrap_executors(wrapper: ExecutorWrapper) {
+    assert!(EXECUTOR_WRAPPER.set(wrapper).is_ok(), "a process has one wrapper");
+}
+
+fn call_wrapped<T>(seed: u64, executor: impl FnOnce() -> T) -> T {
+    let Some(wrapper) = EXECUTOR_WRAPPER.get() else { return executor() };
+    let mut executor = Some(executor);
+    let mut result = None;
+    wrapper(seed, &mut || result = executor.take().map(|executor| executor()));
+    result.expect("the wrapper calls the executor once")
+}
 
 /// Like [`super::run_with_attachment`], with a typed error.
 pub fn try_run(
@@ -402,8 +421,9 @@ fn run_on_this_thread(
         history.last_events_by_host = options.look_at.map(|_| Default::default());
         shared.install_state(world, history);
         exit_guard::install(options.seed);
-        let (world, history, report) =
-            executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed);
+        let (world, history, report) = call_wrapped(options.seed, || {
+            executor::run_to_completion(&runtime, shared, Engine::new(shared, setup), seed)
+        });
         (world, history, report, (before, hash_keys_fingerprint()))
     };
     // Use the handle, because the runtime's own `block_on` would never resume after a yield.

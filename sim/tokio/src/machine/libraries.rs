@@ -26,9 +26,10 @@ impl RandomSource for KeysOfRun {
 }
 
 /// Initialises the statics that would otherwise take their value from the first run that needs them.
-pub(crate) fn prepare_process() {
+pub(crate) fn prepare_process(load_address: usize) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
+        crate::libc_hooks::unseeded_libraries::prepare_process(load_address);
         // This fails if the test has used ahash already, or has its own source.
         _ = set_random_source(KeysOfRun);
         // tokio's signal driver has one real pair of sockets for the whole process.

@@ -76,6 +76,7 @@ fn run_with_watchdog(spec: Spec, closures: Closures) -> TestResult {
             suggest_optimisation();
         }
         if let Some(hang) = environment.watchdog.inspect(&environment.names) {
+            libc_hooks::unseeded_libraries::give_up_turns();
             return Err(format!("error: {hang}\n"));
         }
     }
@@ -162,7 +163,7 @@ impl Mode for OneProcess {
         format!(
             "Look for state that outlives a run: a `static`, a task id, or a value that the test's \
              closures have captured. A `thread_local!` is separate for each run. Libraries have such \
-             statics too, as for `Uuid::now_v7` and the default hasher of hashbrown. To start each \
+             statics too, and those of uuid and hashbrown are found only if the test is not stripped. To start each \
              host with fresh statics, {USE_PROCESSES}."
         )
     }
@@ -171,7 +172,7 @@ impl Mode for OneProcess {
 impl OneProcess {
     #[track_caller]
     fn new(spec: &Spec, closures: Closures, captures_output: bool) -> OneProcess {
-        libraries::prepare_process();
+        libraries::prepare_process(executable::addresses().load);
         let environment = Environment {
             names: HostNames::of(spec),
             allows_task_panics: spec.allows_task_panics,
