@@ -57,7 +57,7 @@ pub use ::tokio::*;
 #[cfg(all(madsim, not(tokio_unstable)))]
 compile_error!(
     "a simulated build also needs `--cfg tokio_unstable`. In .cargo/config.toml, set\n\n    \
-     [build]\n    rustflags = [\"--cfg\", \"madsim\", \"--cfg\", \"tokio_unstable\"]\n\n\
+     [target.'cfg(all())']\n    rustflags = [\"--cfg\", \"madsim\", \"--cfg\", \"tokio_unstable\"]\n\n\
      RUSTFLAGS in the environment replaces that list."
 );
 
