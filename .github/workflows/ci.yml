@@ -41,11 +41,27 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - name: Prepare the container
         run: |
+          # Debian 12 has GCC 12. The tests link with Debian's libraries, hence the sysroot.
+          micromamba create --yes --quiet --prefix /opt/gcc --channel conda-forge gcc_impl_linux-64=16
+          arch=x86_64-linux-gnu
+          flags="--sysroot=/ -isystem /usr/include/$arch -B/usr/lib/$arch -L/usr/lib/$arch -L/lib/$arch"
+          printf '#!/bin/sh\nexec /opt/gcc/bin/x86_64-conda-linux-gnu-gcc %s "$@"\n' "$flags" > /usr/local/bin/cc
+          chmod +x /usr/local/bin/cc
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
-          apt-get install -qq -y python3-pip python3-venv default-jdk-headless
+          apt-get install -qq -y python3-venv
       # The builds of dependencies. Pull requests read what the nightly run has saved, and a release starts from nothing.
       - uses: Swatinem/rust-cache@v2
         if: ${{ !inputs.release }}
