@@ -52,6 +52,7 @@ pub mod layout;
 pub mod list;
 #[cfg(feature = "full")]
 pub mod log;
+pub mod markdown;
 pub mod progress;
 #[cfg(feature = "full")]
 pub mod reference;

@@ -2,15 +2,8 @@
 //! markup.
 
 use super::suite::{FAILURE_KINDS_MAX, ScenarioSweepReport};
+use crate::markdown::{escape_inline, format_code_span};
 use crate::text::format_thousands;
-
-/// Formats text as a one-line code span, with a fence longer than any run of backticks in it.
-fn format_code_span(text: &str) -> String {
-    let line = text.replace(char::is_control, " ");
-    let fence = "`".repeat(line.split(|c| c != '`').map(str::len).max().unwrap_or(0) + 1);
-    let pad = if fence.len() > 1 { " " } else { "" };
-    format!("{fence}{pad}{line}{pad}{fence}")
-}
 
 /// Renders the section for one scenario.
 pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
@@ -19,7 +12,10 @@ pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
     let name = format_code_span(&suite.name);
     let seed_args = format_code_span(&suite.seeds_and_options_text);
     let failed = format_thousands(failed as u64);
-    let origin = suite.build_origin.as_ref().map_or(String::new(), |origin| format!(" ({origin})"));
+    let origin = suite
+        .build_origin
+        .as_ref()
+        .map_or(String::new(), |origin| escape_inline(&format!(" ({origin})")));
     let mut text = format!(
         "## {name}: {}\n\n{seed_args}: {failed} of {all} failed.{origin}\n\n",
         suite.verdict

@@ -4,6 +4,7 @@ use host::human::format_percent;
 use kernel::study::column::choose_display_unit;
 use report::html::{LineChart, LinePanel, VerdictSeverity};
 use report::layout::{ReportDocument, SectionPart};
+use report::markdown::escape_inline;
 
 use super::outcome::{ChosenSetting, Confirmed, Row, RowResult, SettingsTable};
 use super::search::has_margin;
@@ -70,7 +71,8 @@ impl SettingsTable {
 
     /// The tables and their notes, without the commands, whose paths are local.
     pub fn to_markdown(&self) -> String {
-        let mut blocks = vec![format!("{} {}", self.setup, self.describe_requirements())];
+        let mut blocks =
+            vec![escape_inline(&format!("{} {}", self.setup, self.describe_requirements()))];
         if self.rows.iter().any(|row| row.confirmed().is_some()) {
             blocks.push(markdown_table(&self.value_cells()));
             blocks.push(self.describe_evidence());
@@ -78,9 +80,8 @@ impl SettingsTable {
         }
         let failures =
             self.failures().into_iter().map(|(text, _)| format!("No recommendation. {text}"));
-        blocks.extend(
-            failures.chain(self.warnings().into_iter().map(|(text, _)| format!("Warning. {text}"))),
-        );
+        let warnings = self.warnings().into_iter().map(|(text, _)| format!("Warning. {text}"));
+        blocks.extend(failures.chain(warnings).map(|text| escape_inline(&text)));
         blocks.join("\n\n") + "\n"
     }
 
@@ -274,7 +275,7 @@ fn format_outage(confirmed: &Confirmed) -> Option<String> {
 
 fn markdown_table(cells: &Cells) -> String {
     let line = |cells: &Vec<String>| {
-        let escaped: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
+        let escaped: Vec<String> = cells.iter().map(|cell| escape_inline(cell)).collect();
         format!("| {} |", escaped.join(" | "))
     };
     let mut lines: Vec<String> = cells.iter().map(line).collect();
