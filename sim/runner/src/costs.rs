@@ -1,14 +1,13 @@
 //! The files with the costs that runs with `computation = "charged"` have measured. A command that
 //! replays such a run names its file with `--set costs=FILE`.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use seed::doc::EffectiveSetting;
 use seed::internal::{
     MeasuredCosts, StoredCosts, charges_computation, costs_of_run, costs_path, with_costs,
 };
+use seed::outcome::exit;
 use seed::scenario::Scenario;
 
 use crate::aimed_run::AIM_KEY;
@@ -17,11 +16,10 @@ use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::files::{prepare_output_path, relative_to_cwd, sanitise_file_name, write_atomically};
 use crate::hash::{scenario_digest, short_hash};
+use crate::stored_text;
 
 /// The scenario key that names a costs file.
 pub const COSTS_KEY: &str = "costs";
-/// A second of computation takes at most 100 kB, so this is more than two hours of it.
-const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// A hash of what could make the programs compute differently without making other syscalls, such as a
 /// compression level. The costs notice by themselves where other faults or checks change the run.
@@ -38,21 +36,14 @@ pub(crate) fn to_file_text(scenario: &Scenario, costs: MeasuredCosts) -> String 
 }
 
 fn read_file(path: &Path) -> Result<StoredCosts, Error> {
-    let read = || -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let text = host::text::transcode_to_utf8(BufReader::new(File::open(path)?))?;
-        text.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map(|_| bytes)
-    };
-    if path.metadata().is_ok_and(|file| file.len() > FILE_BYTES_MAX) {
-        return Err(Error::invalid_at(path, "too large; the limit of a costs file is 1 GiB"));
-    }
-    let bytes = read().map_err(|error| {
-        let mut error = Error::io(path, &error);
-        error.message += "; copy the file from the machine that measured the costs, or omit `costs` \
-                          to measure them again";
+    let text = stored_text::read(path).map_err(|mut error| {
+        if error.exit_code == exit::IO {
+            error.message += "; copy the file from the machine that measured the costs, or omit \
+                              `costs` to measure them again";
+        }
         error
     })?;
-    StoredCosts::parse(&String::from_utf8_lossy(&bytes)).map_err(|why| Error::invalid_at(path, why))
+    StoredCosts::parse(&text).map_err(|why| Error::invalid_at(path, why))
 }
 
 /// Gives a scenario that has just been loaded the costs in its file, if it names one.

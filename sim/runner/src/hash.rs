@@ -18,6 +18,13 @@ pub fn short_hash(bytes: &[u8]) -> String {
     digest.hex()[..16].to_string()
 }
 
+/// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
+/// program's flags, which is just what a baseline is to judge.
+pub(crate) fn without_hash(name: &str) -> &str {
+    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
+}
+
 /// Returns whether `key` only says where a project is checked out, which does not affect a run.
 fn is_project_location(key: &str) -> bool {
     let table = key.strip_suffix(".project");

@@ -51,6 +51,7 @@ mod serve;
 pub mod session;
 pub mod shrink;
 mod signature;
+mod stored_text;
 #[cfg(feature = "full")]
 pub mod study;
 pub mod sweep;

@@ -140,7 +140,7 @@ pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunPr
     }
     let invalid =
         |number: u64, why: &str| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
-    let text = host::text::read_text_file(&path)?;
+    let text = crate::stored_text::read(&path)?;
     let mut lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     if lines.next().is_none_or(|(_, header)| header != SIDECAR_HEADER) {
         let why = format!(

@@ -1,17 +1,14 @@
 //! Trace files, which `run --keep-trace` writes and `diff` reads: one line of JSON per entry of the
 //! digest.
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-use host::text;
 use seed::digest::DigestEntry;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::files::write_atomically;
-use crate::json;
+use crate::{json, stored_text};
 
 /// The JSON representation of a [`DigestEntry`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -58,19 +55,11 @@ pub fn write_trace_file(path: &Path, entries: &[DigestEntry]) -> Result<(), Erro
 
 /// Reads a trace file, which must not be empty.
 pub fn read_trace_file(path: &Path) -> Result<Vec<DigestEntry>, Error> {
-    let file = File::open(path).map_err(|e| Error::io(path, &e))?;
-    let lines = text::transcode_to_utf8(BufReader::new(file))
-        .map_err(|e| Error::unreadable_input(path, &e))?
-        .lines();
     let mut entries = Vec::new();
-    for (i, line) in lines.enumerate() {
-        let line = line.map_err(|e| Error::unreadable_input(path, &e))?;
-        let Some(entry) = parse_trace_line(&line) else {
-            let text = format!("{}:{}: not a valid trace entry", path.display(), i + 1);
-            return Err(Error::invalid_data(text));
-        };
-        entries.push(entry);
-    }
+    stored_text::for_each_line(path, |line| {
+        entries.push(parse_trace_line(line).ok_or("not a valid trace entry")?);
+        Ok(())
+    })?;
     if entries.is_empty() {
         return Err(Error::invalid_at(path, "the trace file is empty"));
     }

@@ -176,7 +176,7 @@ pub fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
         };
         match read {
             Ok(()) => {}
-            Err(error) if args.files.len() == 1 => return Err(error),
+            Err(error) if args.files.len() == 1 && tally.checked == 0 => return Err(error),
             Err(error) => {
                 print_stderr(&format!("error: {error}\n"));
                 codes.push(error.exit_code);

@@ -10,12 +10,14 @@ use std::path::Path;
 use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use serde_json::Value;
 
-use super::source::{LINE_BYTES_MAX, RawLine};
+use super::source::RawLine;
 use super::tally::{HistoryCheckOutcome, HistoryVerdictTally};
 use crate::error::Error;
 
 /// The maximum number of bytes to buffer while detecting the format.
 const SNIFF_BYTES_MAX: usize = 16 << 20;
+/// Input with more is no history, and may never end, like /dev/urandom.
+const BAD_LINES_IN_A_ROW_MAX: u32 = 1_000;
 
 /// The state of reading and checking one history file.
 pub(super) struct HistoryReader<'a> {
@@ -31,6 +33,7 @@ pub(super) struct HistoryReader<'a> {
     line_number: u64,
     /// Whether any JSONL line has been checked or reported as invalid.
     saw_jsonl_line: bool,
+    bad_lines_in_a_row: u32,
 }
 
 impl<'a> HistoryReader<'a> {
@@ -52,6 +55,7 @@ impl<'a> HistoryReader<'a> {
             parsed_history: None,
             line_number: 0,
             saw_jsonl_line: false,
+            bad_lines_in_a_row: 0,
         }
     }
 
@@ -60,9 +64,8 @@ impl<'a> HistoryReader<'a> {
         if self.dialect.is_some() {
             return self.process_line(&line);
         }
-        let bytes = line.as_deref().unwrap_or_default();
-        let dialect = self.format_sniffer.feed_line(&String::from_utf8_lossy(bytes));
-        self.buffered_bytes += bytes.len() + size_of::<RawLine>();
+        let dialect = self.format_sniffer.feed_line(&String::from_utf8_lossy(&line));
+        self.buffered_bytes += line.len() + size_of::<RawLine>();
         self.buffered_lines.push(line);
         match dialect.or((self.buffered_bytes > SNIFF_BYTES_MAX).then_some(Dialect::Jsonl)) {
             Some(dialect) => self.set_dialect(dialect),
@@ -76,11 +79,11 @@ impl<'a> HistoryReader<'a> {
         let text = String::from_utf8_lossy(&line);
         match self.dialect.or_else(|| self.format_sniffer.feed_line(&text)) {
             Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
-                self.push_line(Some(line))
+                self.push_line(line)
             }
             // Keep the text up to the last closing brace, because only closed maps count.
             Some(Dialect::Edn | Dialect::Json) => match text.rfind('}') {
-                Some(last) => self.push_line(Some(text[..=last].into())),
+                Some(last) => self.push_line(text[..=last].into()),
                 None => Ok(()),
             },
             _ => Ok(()),
@@ -93,7 +96,7 @@ impl<'a> HistoryReader<'a> {
         std::mem::take(&mut self.buffered_lines).iter().try_for_each(|line| self.process_line(line))
     }
 
-    fn process_line(&mut self, line: &RawLine) -> Result<(), Error> {
+    fn process_line(&mut self, line: &[u8]) -> Result<(), Error> {
         self.line_number += 1;
         let with_position = |why: &str| {
             format!(
@@ -104,16 +107,24 @@ impl<'a> HistoryReader<'a> {
             )
         };
         if let Some(recording) = &mut self.parsed_history {
-            let result = match (self.dialect, line) {
+            let result = match self.dialect {
                 // A log may contain arbitrary bytes between its events.
-                (Some(Dialect::Log), Some(bytes)) => {
-                    recording.line(&String::from_utf8_lossy(bytes))
-                }
+                Some(Dialect::Log) => recording.line(&String::from_utf8_lossy(line)),
                 _ => decode_line(line).and_then(|text| recording.line(text)),
             };
             return result.map_err(|why| Error::invalid_data(with_position(&why)));
         }
-        match parse_jsonl_line(line, self.options) {
+        let parsed = parse_jsonl_line(line, self.options);
+        self.bad_lines_in_a_row = match parsed {
+            Ok(Some(_)) => 0,
+            Ok(None) => self.bad_lines_in_a_row,
+            Err(_) => self.bad_lines_in_a_row + 1,
+        };
+        match parsed {
+            Err(_) if self.bad_lines_in_a_row > BAD_LINES_IN_A_ROW_MAX => {
+                let why = format!("stopped after {BAD_LINES_IN_A_ROW_MAX} invalid lines in a row");
+                return Err(Error::invalid_data(with_position(&why)));
+            }
             Ok(None) => return Ok(()),
             Ok(Some(recorded::Line::History(history))) => {
                 self.emit(HistoryCheckOutcome::JsonlVerdict(
@@ -125,7 +136,7 @@ impl<'a> HistoryReader<'a> {
                 self.emit(HistoryCheckOutcome::GeneralVerdict(&id, &report))
             }
             // The file is pretty-printed JSON, so every following line would be invalid too.
-            Err(_) if !self.saw_jsonl_line && line.as_deref().is_some_and(starts_pretty_json) => {
+            Err(_) if !self.saw_jsonl_line && starts_pretty_json(line) => {
                 let text = "the history spans several lines, but JSONL needs one history per line;";
                 let advice =
                     "convert the file with `jq -c .`, or with `jq -c '.[]'` if it is an array";
@@ -201,16 +212,13 @@ impl<'a> HistoryReader<'a> {
     }
 }
 
-fn decode_line(line: &RawLine) -> Result<&str, String> {
-    let bytes = line
-        .as_ref()
-        .ok_or_else(|| format!("the line is longer than {} MB", LINE_BYTES_MAX >> 20))?;
-    std::str::from_utf8(bytes)
+fn decode_line(line: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(line)
         .map_err(|e| format!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
 }
 
 /// Parses a JSONL line. Returns `None` if it is blank.
-fn parse_jsonl_line(line: &RawLine, options: &Options) -> Result<Option<recorded::Line>, String> {
+fn parse_jsonl_line(line: &[u8], options: &Options) -> Result<Option<recorded::Line>, String> {
     match decode_line(line)?.trim() {
         "" => Ok(None),
         text => recorded::parse_line(text, options).map(Some),
@@ -228,11 +236,9 @@ mod tests {
 
     #[test]
     fn blank_lines_are_skipped_and_invalid_lines_are_errors() {
-        let parsed =
-            |line: Option<&[u8]>| parse_jsonl_line(&line.map(<[u8]>::to_vec), &Options::default());
-        assert!(parsed(Some(b" \n")).expect("blank").is_none());
-        assert!(parsed(Some(b"\xff\n")).unwrap_err().contains("UTF-8"));
-        assert!(parsed(None).unwrap_err().contains("longer"));
-        assert!(parsed(Some(b"{}")).unwrap_err().contains("`id` is missing"));
+        let parsed = |line: &[u8]| parse_jsonl_line(line, &Options::default());
+        assert!(parsed(b" \n").expect("blank").is_none());
+        assert!(parsed(b"\xff\n").unwrap_err().contains("UTF-8"));
+        assert!(parsed(b"{}").unwrap_err().contains("`id` is missing"));
     }
 }

@@ -17,12 +17,12 @@ use host::text;
 use crate::error::Error;
 
 /// The maximum length of a line, in bytes.
-pub(super) const LINE_BYTES_MAX: u64 = 256 << 20;
+const LINE_BYTES_MAX: u64 = 256 << 20;
 /// How often a followed file is polled for new data.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A line, including its terminator if it has one, or `None` if the line is too long.
-pub(super) type RawLine = Option<Vec<u8>>;
+/// A line, including its terminator if it has one.
+pub(super) type RawLine = Vec<u8>;
 
 /// Returns the lines of a file. If `idle` is set, waits up to that long for the file to grow at
 /// each end of file.
@@ -66,11 +66,11 @@ fn read_line(text: &mut impl BufRead) -> io::Result<Option<RawLine>> {
     let mut line = Vec::new();
     let read = text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     if read as u64 == LINE_BYTES_MAX && line.last() != Some(&b'\n') {
-        // Skip the remainder, so that it is not read as another line.
-        text.skip_until(b'\n')?;
-        return Ok(Some(None));
+        // Its end may never come, as in /dev/zero.
+        let text = format!("a line is longer than {} MB", LINE_BYTES_MAX >> 20);
+        return Err(io::Error::new(ErrorKind::InvalidData, text));
     }
-    Ok((read > 0).then_some(Some(line)))
+    Ok((read > 0).then_some(line))
 }
 
 /// A file whose reads wait at end of file for more data, for up to `idle_timeout`.

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::SearchTally;
 use crate::error::Error;
-use crate::files::write_atomically;
+use crate::files::{update_locked, write_atomically};
+use crate::stored_text;
 
 const HEADER_START: &str = "# wavetank sites ";
 const FORMAT_VERSION: &str = "1";
@@ -24,7 +25,7 @@ pub struct SiteMemory {
 impl SiteMemory {
     /// Reads the file. A missing or empty one has no sites.
     pub fn read(path: &Path) -> Result<SiteMemory, Error> {
-        let text = if path.exists() { host::text::read_text_file(path)? } else { String::new() };
+        let text = if path.exists() { stored_text::read(path)? } else { String::new() };
         let memory = SiteMemory::parse(&text)
             .map_err(|why| Error::invalid_data(format!("{}:{why}", path.display())))?;
         Ok(SiteMemory { source: Some(path.to_path_buf()), ..memory })
@@ -89,15 +90,21 @@ impl SiteMemory {
 
     /// Raises the counts in the file to those of a search, so that doing it twice changes nothing.
     pub fn add_to_file(path: &Path, tally: &SearchTally) -> Result<(), Error> {
-        let mut memory = SiteMemory::read(path)?;
-        for (name, totals) in &tally.sites {
-            for (kind, count) in &totals.faults {
-                let total =
-                    memory.tries.entry(name.clone()).or_default().entry(kind.clone()).or_default();
-                *total = (*total).max(*count);
+        update_locked(path, || {
+            let mut memory = SiteMemory::read(path)?;
+            for (name, totals) in &tally.sites {
+                for (kind, count) in &totals.faults {
+                    let total = memory
+                        .tries
+                        .entry(name.clone())
+                        .or_default()
+                        .entry(kind.clone())
+                        .or_default();
+                    *total = (*total).max(*count);
+                }
             }
-        }
-        write_atomically(path, &memory.to_text())
+            Ok(memory.to_text())
+        })
     }
 }
 

@@ -10,13 +10,14 @@ use std::path::Path;
 
 use seed::internal::{OperationClass, explicit_settings};
 use seed::scenario::Scenario;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::known::without_hash;
 use super::tally::SweepTally;
 use crate::error::Error;
-use crate::hash::short_hash;
+use crate::hash::{short_hash, without_hash};
 use crate::json::to_json_line;
+use crate::stored_text;
 pub use comparison::{BaselineComparison, Regression};
 
 const FORMAT: u64 = 1;
@@ -139,12 +140,13 @@ pub struct BaselineFile {
 impl BaselineFile {
     /// Reads a file, which must exist.
     pub fn read(path: &Path) -> Result<BaselineFile, Error> {
-        let text = host::text::read_text_file(path)?;
         let mut file = BaselineFile::default();
-        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-            let invalid = |why| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
-            file.insert(parse_line(line).map_err(invalid)?);
-        }
+        stored_text::for_each_line(path, |line| {
+            if !line.trim().is_empty() {
+                file.insert(parse_line(line)?);
+            }
+            Ok(())
+        })?;
         Ok(file)
     }
 
@@ -187,18 +189,23 @@ impl BaselineFile {
 }
 
 fn parse_line(line: &str) -> Result<Baseline, String> {
-    let value: serde_json::Value =
-        serde_json::from_str(line).map_err(|error| format!("not JSON: {error}"))?;
-    if let Some(newer) = value["format"]
-        .as_u64()
-        .filter(|format| *format != FORMAT && value.get("metrics").is_some())
+    // A `Value` of a million seeds would take gigabytes.
+    #[derive(Deserialize)]
+    struct Header {
+        format: u64,
+        #[serde(rename = "metrics")]
+        _metrics: IgnoredAny,
+    }
+    if let Ok(Header { format, .. }) = serde_json::from_str(line)
+        && format != FORMAT
     {
         return Err(format!(
-            "unsupported format {newer}; this version reads format {FORMAT}, so use a newer version"
+            "unsupported format {format}; this version reads format {FORMAT}, so use a newer version"
         ));
     }
-    let baseline: Baseline =
-        serde_json::from_value(value).map_err(|error| format!("not a baseline: {error}"))?;
+    let baseline: Baseline = serde_json::from_str(line).map_err(|error| {
+        format!("not {}: {error}", if error.is_data() { "a baseline" } else { "JSON" })
+    })?;
     if baseline.metrics.values().flatten().any(|(_, value)| *value < 0.0) {
         return Err("a metric is negative".into());
     }

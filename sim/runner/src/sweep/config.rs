@@ -179,7 +179,7 @@ pub struct SeedListFile {
 impl SeedListFile {
     /// Reads the list, and the file next to it that records which build each scenario failed with.
     pub fn read(path: &Path) -> Result<SeedListFile, Error> {
-        let text = host::text::read_text_file(path)?;
+        let text = crate::stored_text::read(path)?;
         Ok(SeedListFile {
             path: path.into(),
             text,

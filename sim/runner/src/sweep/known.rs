@@ -17,8 +17,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::symptom::Symptom;
 pub use super::frequency::Frequency;
 use crate::error::Error;
+use crate::hash::without_hash;
 use crate::json::to_json_line;
 use crate::root_cause::{FailureCause, difference};
+use crate::stored_text;
 
 const FORMAT: u64 = 3;
 const FORMAT_WITHOUT_CAUSES: u64 = 2;
@@ -190,13 +192,13 @@ impl KnownFailures {
         if !path.exists() {
             return Ok(KnownFailures::default());
         }
-        let text = host::text::read_text_file(path)?;
-        let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-        let parse = |(number, line): (u64, &str)| {
-            parse_line(line)
-                .map_err(|why| Error::invalid_data(format!("{}:{number}: {why}", path.display())))
-        };
-        let entries = lines.map(parse).collect::<Result<_, _>>()?;
+        let mut entries = BTreeMap::new();
+        stored_text::for_each_line(path, |line| {
+            if !line.trim().is_empty() {
+                entries.extend([parse_line(line)?]);
+            }
+            Ok(())
+        })?;
         Ok(KnownFailures { entries, unswept_swarm: None })
     }
 
@@ -371,13 +373,6 @@ impl KnownFailures {
             |other: &FailureKindKey| other.scenario == key.scenario && other.check == check;
         entry.also.contains(check) || self.entries.keys().any(fails_alone)
     }
-}
-
-/// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
-/// program's flags, which is just what a baseline is to judge.
-pub(super) fn without_hash(name: &str) -> &str {
-    let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }
 
 fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), String> {
