@@ -73,8 +73,9 @@ pub fn main(registry: Registry) -> i32 {
         Some(child_result) => child_result.map(|()| exit::OK),
         None => dispatch::main(&session),
     };
-    result.unwrap_or_else(|error| {
+    let code = result.unwrap_or_else(|error| {
         report::terminal::print_stderr(&format!("error: {error}\n"));
         error.exit_code
-    })
+    });
+    report::terminal::final_exit_code(code)
 }

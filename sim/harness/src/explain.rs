@@ -251,7 +251,7 @@ impl Test {
         let options = &Options { trace: Trace::Short, ..options.clone() };
         let mut shown =
             run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
-        files.finish(&mut shown)?;
+        files.finish(&mut shown);
         shown.evidence.notes.clone_from(&plain.evidence.notes);
         let series = shown.series.to_series();
         let report = RunReport {
@@ -264,12 +264,12 @@ impl Test {
             test_command: Some(command),
             ..RunReport::new(&self.session, &self.invocation.name, scenario, &shown.outcome)
         };
-        files.write_html_report(&report)?;
+        report::terminal::defer_error(files.write_html_report(&report));
         let mut text = format!("{}  report     {}\n", report.render(), path.display());
         let output = printed_lines(&shown.outcome);
         if !output.is_empty() {
             let path = path.with_extension("log");
-            write_atomically(&path, &output)?;
+            report::terminal::defer_error(write_atomically(&path, &output));
             text += &format!("  output     {}\n", path.display());
         }
         Ok(if plain.outcome.exit_code() == exit::OK { Ok(text) } else { Err(text) })

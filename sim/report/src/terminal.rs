@@ -1,28 +1,48 @@
-//! All writes to stdout and stderr. If the reader closes stdout early, as `head` does, the program
-//! exits silently with 0; otherwise the exit code would depend on the pipe's buffer size. Any other
-//! write error, such as a full disk, is an I/O error. Colours are basic ANSI colours, used only on
-//! a terminal and never when `NO_COLOR` is set.
+//! All writes to stdout and stderr. An output that cannot be written never ends a command, which would
+//! lose its verdict; see [`defer_error`]. It is no error if the reader closes stdout early, as `head`
+//! does, because the exit code would depend on the pipe's buffer size. Colours are basic ANSI colours,
+//! used only on a terminal and never when `NO_COLOR` is set.
 //!
 //! The output quotes text from users' programs, so all of it is escaped by [`escape_controls`].
 
 use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
-use kernel::internal::exit_process;
+use kernel::error::{Error, worst_exit_code};
 use kernel::outcome::exit;
 
-/// Writes results to stdout.
+/// The exit code of the last error that [`defer_error`] has printed.
+static DEFERRED_EXIT_CODE: AtomicI32 = AtomicI32::new(exit::OK);
+
+/// Prints the error of an output, such as a report on a full disk, and lets the command go on to its
+/// verdict. The command still cannot pass; see [`final_exit_code`].
+pub fn defer_error(result: Result<(), Error>) {
+    if let Err(error) = result {
+        print_stderr(&format!("error: {error}\n"));
+        DEFERRED_EXIT_CODE.store(error.exit_code, Ordering::Relaxed);
+    }
+}
+
+/// The exit code of a command that has returned `code`. A failure comes before a deferred error.
+pub fn final_exit_code(code: i32) -> i32 {
+    worst_exit_code([code, DEFERRED_EXIT_CODE.load(Ordering::Relaxed)])
+}
+
+/// Writes results to stdout, unless an earlier write has failed.
 pub fn print_stdout(text: &str) {
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let mut stdout = io::stdout().lock();
+    if HAS_FAILED.load(Ordering::Relaxed) {
+        return;
+    }
     let written = stdout
         .write_all(escape_controls(text, ColourMode::for_stdout()).as_bytes())
         .and_then(|()| stdout.flush());
-    match written {
-        Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => exit_process(exit::OK),
-        Err(error) => {
-            print_stderr(&format!("error: cannot write to stdout: {error}\n"));
-            exit_process(exit::IO);
+    if let Err(error) = written {
+        HAS_FAILED.store(true, Ordering::Relaxed);
+        if error.kind() != ErrorKind::BrokenPipe {
+            defer_error(Err(Error::new(exit::IO, format!("cannot write to stdout: {error}"))));
         }
     }
 }

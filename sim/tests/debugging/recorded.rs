@@ -224,7 +224,6 @@ fn unwritable_file_is_an_error() {
         "run leader_crash --report Cargo.toml/x",
         "run leader_crash --report sim",
         "run leader_crash --perfetto Cargo.toml/x",
-        "run cold_start_elects --perfetto /dev/full",
         "sweep leader_crash --report Cargo.toml/x",
     ];
     for line in lines {
@@ -235,9 +234,4 @@ fn unwritable_file_is_an_error() {
             "{line}"
         );
     }
-    let out = scratch_dir("recorded-full").display().to_string();
-    let output = run_command_line(&format!(
-        "sweep leader_crash --seeds 0..1 --out {out} --report /dev/full"
-    ));
-    assert!(output.status.code() == Some(74) && stdout_text(&output).contains("0 of 1 failed"));
 }

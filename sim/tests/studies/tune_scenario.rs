@@ -117,6 +117,17 @@ fn table_is_golden_in_every_format() {
 }
 
 #[test]
+fn values_stay_text_in_markdown() {
+    let dir = directory_with_scenario("markup");
+    let scenario = SCENARIO.replace("[vars]", "[vars]\nlabel = 'a'").replace("small", "{label}");
+    fs::write(dir.join("mine.toml"), scenario).unwrap();
+    let output = tune(&dir, &["--vary=label=<b>*x*", "--format=markdown", "--report=/dev/full"]);
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains(r"| &lt;b>\*x\* |") && !text.contains("<b>"), "{output:?}");
+    assert_eq!(output.status.code(), Some(74), "the report was not written");
+}
+
+#[test]
 fn conflicting_requirements_are_both_named_with_their_values() {
     let dir = directory_with_scenario("conflict");
     let row = &json_of(&dir, &tune_arguments(&["--bound=no_leader_max <= 120ms"]), 5)["rows"][0];

@@ -13,4 +13,6 @@ mod origins;
 mod replay;
 mod runner;
 mod store;
+mod stored_formats;
+mod unwritable;
 mod verify;

@@ -8,6 +8,7 @@ use kernel::files::check_writable;
 use kernel::outcome::exit;
 use kernel::search::SiteMemory;
 use kernel::sweep::SweepResult;
+use report::terminal::defer_error;
 
 /// The flag that turns a sweep into a search.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,11 +43,12 @@ impl SearchArgs {
     }
 
     /// Adds a search to the file. A shard leaves that to `merge`, so that all shards read the same.
-    pub fn remember(&self, result: &SweepResult) -> Result<(), Error> {
+    pub fn remember(&self, result: &SweepResult) {
         let is_whole = result.requested_seeds.shard.shard_count == 1
             && result.exit_code() != exit::INTERRUPTED;
-        let path = self.file().filter(|_| is_whole);
-        path.map_or(Ok(()), |path| SiteMemory::add_to_file(path, &result.tally.search))
+        if let Some(path) = self.file().filter(|_| is_whole) {
+            defer_error(SiteMemory::add_to_file(path, &result.tally.search));
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use kernel::files::check_writable;
 use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::terminal::{ColourMode, print_stderr, print_stdout};
+use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use tune::compare::{CompareConfig, NetworkMode, RealVsSimComparison};
 use tune::probe::remove_scratch_on_signal;
 use tune::systems::{self, TunableSystem};
@@ -111,7 +111,7 @@ pub fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> 
         print_stderr("interrupted; showing the completed tables\n");
     }
     if let Some(path) = &args.report {
-        result.report_layout().write_html(path)?;
+        defer_error(result.report_layout().write_html(path));
     }
     print_stdout(&match args.format {
         OutputFormat::Human => result.report_layout().render_text(ColourMode::for_stdout()),

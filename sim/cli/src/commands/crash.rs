@@ -18,7 +18,7 @@ use kernel::replay::exact_replay_plan;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
 use report::progress::{ProgressLine, clear_progress_line};
-use report::terminal::{print_stderr, print_stdout};
+use report::terminal::{defer_error, print_stderr, print_stdout};
 
 use crate::args::{OutputFormat, crash_model_parser, parse_env_var, parse_seed, setting};
 
@@ -133,8 +133,8 @@ fn test_command(
         OutputFormat::Json => report::crash::render_command_json(&test, &result),
     });
     if let Some(directory) = args.export.as_ref().filter(|_| !result.findings.is_empty()) {
-        result.export(directory)?;
-        print_stderr(&format!("failing states saved to {}\n", directory.display()));
+        let text = format!("failing states saved to {}\n", directory.display());
+        defer_error(result.export(directory).map(|()| print_stderr(&text)));
     }
     Ok(result.exit_code())
 }
@@ -170,8 +170,9 @@ fn test_scenario(
         let plan = exact_replay_plan(session, &overrides, &scenario, options, outcome)?;
         let file = format!("{}-{}-{}.toml", scenario.name, args.seed, &outcome.digest[..8]);
         let path = session.state_dir("crashes").join(file);
-        prepare_output_path(&path)?;
-        write_atomically(&path, &plan.to_toml())?;
+        defer_error(
+            prepare_output_path(&path).and_then(|()| write_atomically(&path, &plan.to_toml())),
+        );
         plans.push(relative_to_cwd(&path));
     }
     if args.format == OutputFormat::Json {
@@ -183,7 +184,7 @@ fn test_scenario(
         let mut overrides = overrides.clone();
         overrides.plan_path = Some(plan.into());
         print_stdout("\n");
-        super::run::run_and_print(session, name, &overrides, args.seed)?;
+        defer_error(super::run::run_and_print(session, name, &overrides, args.seed));
     }
     Ok(result.exit_code())
 }

@@ -9,7 +9,7 @@ use kernel::files::{check_writable, write_atomically};
 use kernel::outcome::exit;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::terminal::{ColourMode, print_stderr, print_stdout};
+use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use tune::probe::{EchoServer, ProbeConfig, ProbeResult, remove_scratch_on_signal};
 
 use crate::args::OutputFormat;
@@ -113,8 +113,11 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
     }
     if let Some(path) = file {
         let replaced = if path.exists() { ", replacing the existing file" } else { "" };
-        write_atomically(path, &profile)?;
-        print_stderr(&format!("profile written to {}{replaced}\n", path.display()));
+        let written = write_atomically(path, &profile);
+        // The measurements are then printed instead.
+        file.take_if(|_| written.is_err());
+        let text = format!("profile written to {}{replaced}\n", path.display());
+        defer_error(written.map(|()| print_stderr(&text)));
     }
     let program = session.registry.launch_command();
     match (args.format, file) {

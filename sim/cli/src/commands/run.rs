@@ -37,7 +37,7 @@ use report::run::labels::HostLabels;
 use report::run::text::{MetricFilter, RunReport};
 use report::run::why::{Why, render_why_section};
 use report::run_json::JsonExtras;
-use report::terminal::{print_stderr, print_stdout};
+use report::terminal::{defer_error, print_stderr, print_stdout};
 
 use super::cause;
 use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
@@ -153,10 +153,13 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         run_seed_with_debugging(session, &scenario, &options, observer, &debugging)
     })?;
     let run_time = started_at.elapsed();
-    debugging.finish()?;
-    files.finish(&mut run)?;
+    defer_error(debugging.finish());
+    files.finish(&mut run);
     search.iter().for_each(|search| search.correct_verdict(&mut run.outcome));
-    let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
+    let mut costs = None;
+    defer_error(
+        save_costs_of_run(session, &scenario, seed, &run.outcome.digest).map(|it| costs = it),
+    );
     let replay_overrides = args.changes.with_costs(costs.as_deref());
     let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
     let is_human = args.format == OutputFormat::Human;
@@ -210,11 +213,11 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         );
     }
     if let Some(path) = &args.keep_plan {
-        plans::keep_plan(session, path, &args.changes, (&scenario, &options), &run)?;
+        defer_error(plans::keep_plan(session, path, &args.changes, (&scenario, &options), &run));
     }
     if let Some(path) = &args.keep_trace {
-        kernel::trace_file::write_trace_file(path, &outcome.entries)?;
-        print_stderr(&format!("trace saved to {}\n", path.display()));
+        let announce = |()| print_stderr(&format!("trace saved to {}\n", path.display()));
+        defer_error(kernel::trace_file::write_trace_file(path, &outcome.entries).map(announce));
     }
     let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
@@ -230,7 +233,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         metric_filter: if is_brief { MetricFilter::OneScreen } else { MetricFilter::All },
         ..RunReport::new(session, &args.scenario, &scenario, outcome)
     };
-    files.write_html_report(&page)?;
+    defer_error(files.write_html_report(&page));
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
     let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
     let replay = replay.map(|replay| replay.with_search(search.map(|it| it.report)));

@@ -28,7 +28,7 @@ use kernel::sweep::{Sweep, SweepTally};
 use report::interrupt::InterruptHandler;
 use report::run::text::format_labelled;
 use report::sweep::{CiReporter, SweepHtmlReport};
-use report::terminal::{print_stderr, print_stdout};
+use report::terminal::{defer_error, print_stderr, print_stdout};
 
 use super::sweep::SweepOutputs;
 use crate::args::{
@@ -336,7 +336,7 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     else {
         return Ok(exit::INTERRUPTED);
     };
-    args.search.remember(&result)?;
+    args.search.remember(&result);
     let omissions =
         omissions.iter().map(|text| format_labelled("left out", text)).collect::<String>();
     if args.format == OutputFormat::Json {
@@ -357,11 +357,12 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let mut examples = causes.iter().filter(|it| !it.is_excused).map(|it| &it.example.failed_seed);
     if let Some(failed) = examples.find(|failed| failed.rerun_shows_violation()) {
         let (overrides, seed) = replay_of(failed.seed);
-        super::run::run_and_print(session, scenario, &overrides, seed)?;
+        defer_error(super::run::run_and_print(session, scenario, &overrides, seed));
     } else if let Some(seed) = first_untested_seed(&result.tally).filter(|_| code == exit::VACUOUS)
     {
         let (overrides, seed) = replay_of(seed);
-        print_stdout(&super::run::run_and_render_notes(session, scenario, &overrides, seed)?);
+        let notes = super::run::run_and_render_notes(session, scenario, &overrides, seed);
+        defer_error(notes.map(|notes| print_stdout(&notes)));
     }
     if let Some(bound) = result.tally.failure_rate_bound().filter(|_| code == exit::OK) {
         print_stdout(&format!("  missed     {}\n", describe_missed(bound, args.budget.is_some())));

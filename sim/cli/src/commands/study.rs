@@ -15,7 +15,7 @@ use kernel::session::Session;
 use kernel::study::{LoadedStudy, Study, StudyConfig, StudyResult, ValidatedStudy};
 use report::interrupt::InterruptHandler;
 use report::study::{StudyReport, heat_map_file_name, progress_callback};
-use report::terminal::{ColourMode, print_stderr, print_stdout};
+use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use reproduce::results::update_study;
 
 use crate::args::machine::HardwareArgs;
@@ -116,7 +116,7 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
             // job cannot take them for results of this build.
             if let Some(stored) = runner.result_of_other_build() {
                 print_stderr("showing the stored results of another build; nothing was run\n");
-                print_result(args, &stored)?;
+                print_result(args, &stored);
             }
             return Err(refusal);
         }
@@ -129,18 +129,18 @@ pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
     };
     for (column, svg) in StudyReport::new(&result).render_heat_maps() {
         let path = runner.results_dir().join(heat_map_file_name("map", column));
-        write_atomically(&path, &svg)?;
-        print_stderr(&format!("heat map written to {}\n", path.display()));
+        let announce = |()| print_stderr(&format!("heat map written to {}\n", path.display()));
+        defer_error(write_atomically(&path, &svg).map(announce));
     }
-    print_result(args, &result)?;
+    print_result(args, &result);
     Ok(result.exit_code)
 }
 
 /// Prints the result in the requested format, and writes the HTML report.
-fn print_result(args: &StudyArgs, result: &StudyResult) -> Result<(), Error> {
+fn print_result(args: &StudyArgs, result: &StudyResult) {
     let report = StudyReport::new(result);
     if let Some(path) = &args.report {
-        report.build_html_layout().write_html(path)?;
+        defer_error(report.build_html_layout().write_html(path));
     }
     if args.format == StudyFormat::Csv {
         report.describe_scale().iter().for_each(|scale| print_stderr(&format!("{scale}\n")));
@@ -151,7 +151,6 @@ fn print_result(args: &StudyArgs, result: &StudyResult) -> Result<(), Error> {
         StudyFormat::Json => report.render_json(),
         StudyFormat::Csv => report.render_csv(),
     });
-    Ok(())
 }
 
 /// Runs the study and writes its files to `results/studies`.

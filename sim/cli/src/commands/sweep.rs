@@ -23,7 +23,7 @@ use report::sweep::{
     BaselineReporter, CiReporter, SwarmTable, SweepHtmlReport, SweepSummary,
     render_summary_json_line,
 };
-use report::terminal::{print_stderr, print_stdout};
+use report::terminal::{defer_error, print_stderr, print_stdout};
 
 use crate::args::{
     CiReportArgs, OutputFormat, RunOverrideArgs, SearchArgs, SweepRunnerArgs, parse_seed_range,
@@ -125,7 +125,8 @@ pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
     let sweeps = prepare_sweeps(session, &names, config)?;
     if let Some(path) = args.seeds_from.as_ref().filter(|_| sweeps.is_empty()) {
         print_stderr(&format!("{}: no seed to run\n", path.display()));
-        return ci_reporter.write_files().map(|()| exit::OK);
+        ci_reporter.write_files();
+        return Ok(exit::OK);
     }
     if args.runner.out.is_some() && !args.runner.resume && target != SweepTarget::Scenario {
         sweeps.iter().try_for_each(Sweep::reserve_directory)?;
@@ -183,7 +184,7 @@ fn run_in_sequence(
         let Some((result, code)) = run_and_report(session, &sweep, reports, &interrupt)? else {
             return Ok(None);
         };
-        search.remember(&result)?;
+        search.remember(&result);
         codes.push(code);
     }
     Ok(Some(codes))
@@ -318,7 +319,7 @@ pub fn run_and_report(
         return Ok(None);
     }
     let mut result = handle.close_and_collect(None);
-    let code = lock_ignoring_poison(reports).conclude(session, &mut result)?;
+    let code = lock_ignoring_poison(reports).conclude(session, &mut result);
     Ok(Some((result, code)))
 }
 
@@ -340,10 +341,10 @@ pub struct SweepOutputs {
 
 impl SweepOutputs {
     /// Compares a finished sweep with its baseline, reports it, and returns its exit code.
-    pub fn conclude(&mut self, session: &Session, result: &mut SweepResult) -> Result<i32, Error> {
-        let compared = self.baseline.as_ref().map_or(Ok(()), |it| it.apply(session, result));
-        let code = self.write_summary_and_reports(result);
-        compared.map(|()| code)
+    pub fn conclude(&mut self, session: &Session, result: &mut SweepResult) -> i32 {
+        self.baseline.iter().for_each(|it| defer_error(it.apply(session, result)));
+        self.write_summary_and_reports(result);
+        result.exit_code()
     }
 
     /// Prints the table that closes the sweep of a node, once.
@@ -353,13 +354,12 @@ impl SweepOutputs {
         }
     }
 
-    /// Prints the summary and writes the report files. Returns the exit code of the sweep, combined
-    /// with that of any write error.
-    fn write_summary_and_reports(&mut self, result: &SweepResult) -> i32 {
+    /// Prints the summary and writes the report files.
+    fn write_summary_and_reports(&mut self, result: &SweepResult) {
         progress::clear_progress_line();
         result.not_reproduced_warning.iter().for_each(|warning| print_stderr(warning));
-        let page = self.html_report.as_mut().map_or(Ok(()), |report| report.add_scenario(result));
-        let findings = self.ci_reporter.add_sweep(result);
+        self.html_report.iter_mut().for_each(|report| defer_error(report.add_scenario(result)));
+        self.ci_reporter.add_sweep(result);
         if let Some(table) = &mut self.swarm_table {
             table.add(result);
         }
@@ -370,13 +370,6 @@ impl SweepOutputs {
                 print_stdout(&SweepSummary(result).render_for_node());
             }
             OutputFormat::Human => print_stdout(&SweepSummary(result).render()),
-        }
-        match page.and(findings) {
-            Ok(()) => result.exit_code(),
-            Err(error) => {
-                print_stderr(&format!("error: {error}\n"));
-                worst_exit_code([result.exit_code(), error.exit_code])
-            }
         }
     }
 }

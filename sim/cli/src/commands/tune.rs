@@ -14,7 +14,7 @@ use kernel::outcome::exit;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
-use report::terminal::{ColourMode, print_stderr, print_stdout};
+use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use tune::systems::{self, TunableSystem};
 use tune::timeouts::{TimeoutTuner, TolerableFault, TuneConfig};
 
@@ -132,7 +132,7 @@ pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
         std::env::args_os().skip(1).map(|word| shell_quote(&word.to_string_lossy())).collect();
     let layout = result.to_report_document(&command_line.join(" "));
     if let Some(path) = &args.report {
-        layout.write_html(path)?;
+        defer_error(layout.write_html(path));
     }
     print_stdout(&match args.format {
         TuneFormat::Json => result.to_json(),

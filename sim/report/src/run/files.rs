@@ -13,7 +13,7 @@ use kernel::parallel::lock_ignoring_poison;
 use super::html;
 use super::record::{JepsenHistory, PerfettoWriter, RunRecorder, RunRecording};
 use super::text::RunReport;
-use crate::terminal::{ColourMode, print_stderr};
+use crate::terminal::{ColourMode, defer_error, print_stderr};
 
 /// The requested files of one run.
 pub struct RunOutputFiles<'a> {
@@ -65,12 +65,14 @@ impl<'a> RunOutputFiles<'a> {
 
     /// Completes the Perfetto trace and writes the history. A history in the run's evidence takes
     /// precedence over the recorded one.
-    pub fn finish(&mut self, run: &mut OutcomeWithEvidence) -> Result<(), Error> {
-        let Some(recorder) = &self.recorder else { return Ok(()) };
+    pub fn finish(&mut self, run: &mut OutcomeWithEvidence) {
+        let Some(recorder) = &self.recorder else { return };
         let mut recorder = lock_ignoring_poison(recorder);
-        self.recording = recorder.finish(run)?;
+        let (recording, traced) = recorder.finish(run);
+        self.recording = recording;
         if let Some(path) = self.perfetto_path {
-            print_stderr(&format!("Perfetto trace written to {}\n", path.display()));
+            let text = format!("Perfetto trace written to {}\n", path.display());
+            defer_error(traced.map(|()| print_stderr(&text)));
         }
         if let Some(path) = self.history_path {
             let recorded = || recorder.history.take().and_then(JepsenHistory::into_edn);
@@ -79,11 +81,10 @@ impl<'a> RunOutputFiles<'a> {
                     "--keep-history: the run has no history: no client accessed a key or printed \
                      an operation",
                 )
-            })?;
-            write_atomically(path, &history)?;
-            print_stderr(&format!("history written to {}\n", path.display()));
+            });
+            let announce = |()| print_stderr(&format!("history written to {}\n", path.display()));
+            defer_error(history.and_then(|it| write_atomically(path, &it)).map(announce));
         }
-        Ok(())
     }
 
     /// Writes the HTML report, after [`RunOutputFiles::finish`].

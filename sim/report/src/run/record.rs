@@ -40,12 +40,15 @@ impl RunRecorder {
         wanted.then(|| RunRecorder { recording, perfetto, history, ..RunRecorder::default() })
     }
 
-    /// Ends all open spans, completes the Perfetto trace, and returns the recording.
-    pub fn finish(&mut self, run: &OutcomeWithEvidence) -> Result<Option<RunRecording>, Error> {
+    /// Ends all open spans, completes the Perfetto trace, and returns the recording, and whether the
+    /// trace was written.
+    pub fn finish(
+        &mut self,
+        run: &OutcomeWithEvidence,
+    ) -> (Option<RunRecording>, Result<(), Error>) {
         self.span_builder.end_all(run.outcome.virtual_ns);
         self.flush_spans();
-        self.perfetto.take().map(|perfetto| perfetto.finish(run)).transpose()?;
-        Ok(self.recording.take())
+        (self.recording.take(), self.perfetto.take().map_or(Ok(()), |it| it.finish(run)))
     }
 
     fn flush_spans(&mut self) {

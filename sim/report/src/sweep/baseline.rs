@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use host::human::format_significant;
 use host::statistics::quantile;
 use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
+use kernel::files::{check_writable, update_locked};
 use kernel::history::Trace;
 use kernel::internal::{Share, run_seed_with_breakdown};
 use kernel::session::Session;
@@ -63,7 +63,7 @@ impl BaselineReporter {
     /// Remembers a finished sweep, or adds the comparison to it.
     pub fn apply(&self, session: &Session, result: &mut SweepResult) -> Result<(), Error> {
         // A shard has too few seeds, and would overwrite what the others remember. `merge` has them all.
-        if result.requested_seeds.shard.shard_count > 1 || result.is_of_other_build() {
+        if result.requested_seeds.shard.shard_count > 1 || result.build_mismatch.is_some() {
             return Ok(());
         }
         let mut current = Baseline::of(&result.scenario, &result.tally);
@@ -78,13 +78,11 @@ impl BaselineReporter {
                 .into_iter()
                 .map(|(wait, _)| wait)
                 .collect();
-            let mut file = if self.path.exists() {
-                BaselineFile::read(&self.path)?
-            } else {
-                BaselineFile::default()
-            };
-            file.insert(current);
-            write_atomically(&self.path, &file.to_text())?;
+            update_locked(&self.path, || {
+                let mut file = BaselineFile::read(&self.path)?;
+                file.insert(current);
+                Ok(file.to_text())
+            })?;
             session.emit_diagnostic(&format!(
                 "{}: remembered in {}\n",
                 result.scenario.name,

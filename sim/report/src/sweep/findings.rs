@@ -17,9 +17,9 @@ use kernel::sweep::known::{KnownFailures, SwarmSample};
 
 use super::suite::ScenarioSweepReport;
 use super::{github, junit, markdown};
-use crate::terminal::print_stderr_unescaped;
+use crate::terminal::{defer_error, print_stderr_unescaped};
 use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
+use kernel::files::{check_writable, update_locked, write_atomically};
 use kernel::session::Session;
 
 /// The files that a sweep writes for a CI job, and the one that it reads.
@@ -102,8 +102,8 @@ impl CiReporter {
         &self.known_failures
     }
 
-    /// Adds a sweep, and writes every file.
-    pub fn add_sweep(&mut self, result: &SweepResult) -> Result<(), Error> {
+    /// Adds a sweep, and writes every file that can be written.
+    pub fn add_sweep(&mut self, result: &SweepResult) {
         let mut suite =
             ScenarioSweepReport::new(result, self.scenario_file(&result.run_spec.scenario));
         suite.warnings.extend(self.omissions.iter().map(|text| format!("left out: {text}\n")));
@@ -116,33 +116,33 @@ impl CiReporter {
             let written = file.and_then(|mut file| {
                 file.write_all(markdown::render_scenario_markdown(&suite).as_bytes())
             });
-            written.map_err(|error| Error::io(path, &error))?;
+            defer_error(written.map_err(|error| Error::io(path, &error)));
         }
         // A complete sweep shows that a known failure is gone, and a large sample may.
         let seeds = &result.requested_seeds;
-        // Results of another build lack their causes, so they must not replace any.
-        let is_sample = seeds.shard.shard_count == 1
-            && result.merge_gaps.is_empty()
-            && result.build_mismatch.is_none();
+        let is_sample = seeds.shard.shard_count == 1 && result.merge_gaps.is_empty();
         let is_complete = is_sample
             && seeds.explicit_seeds.is_none()
             && !result.tally.has_time_budget
             && result.tally.seed_count == seeds.count()
             // A build that mostly crashes has not shown that the older failures are gone.
             && 2 * result.tally.ended_early_count <= result.tally.seed_count;
-        let updates = self.files.updates_known_failures && !result.is_of_other_build();
+        let updates = self.files.updates_known_failures && result.build_mismatch.is_none();
         if let Some(path) = self.files.known_failures.as_ref().filter(|_| updates) {
-            let mut known = KnownFailures::read(path)?;
-            if is_complete {
-                known.forget(&suite.name);
-            }
-            result.tally.remember_in(&mut known, &suite.name, is_sample);
-            self.swarm_samples.extend(result.tally.swarm_sample(&suite.name).filter(|_| is_sample));
-            self.swarm_samples.iter().for_each(|sample| known.add_swarm_sample(sample));
-            write_atomically(path, &known.to_text())?;
+            defer_error(update_locked(path, || {
+                let mut known = KnownFailures::read(path)?;
+                if is_complete {
+                    known.forget(&suite.name);
+                }
+                result.tally.remember_in(&mut known, &suite.name, is_sample);
+                self.swarm_samples
+                    .extend(result.tally.swarm_sample(&suite.name).filter(|_| is_sample));
+                self.swarm_samples.iter().for_each(|sample| known.add_swarm_sample(sample));
+                Ok(known.to_text())
+            }));
         }
         self.suites.push(suite);
-        self.write_files()
+        self.write_files();
     }
 
     /// Returns the file of a scenario that was given by name or path, if it is in this project.
@@ -155,19 +155,21 @@ impl CiReporter {
     }
 
     /// Writes the requested files.
-    pub fn write_files(&self) -> Result<(), Error> {
+    pub fn write_files(&self) {
         let CiFiles { junit, markdown, failed_seeds, .. } = &self.files;
         let write = |path: &Option<PathBuf>, text: &dyn Fn() -> String| {
-            path.as_ref().map_or(Ok(()), |path| write_atomically(path, &text()))
+            path.iter().for_each(|path| defer_error(write_atomically(path, &text())));
         };
-        write(junit, &|| junit::render_junit(&self.suites))?;
-        write(markdown, &|| self.suites.iter().map(markdown::render_scenario_markdown).collect())?;
+        write(junit, &|| junit::render_junit(&self.suites));
+        write(markdown, &|| self.suites.iter().map(markdown::render_scenario_markdown).collect());
         write(failed_seeds, &|| {
             self.suites.iter().map(|s| format_failed_seeds(s, self.has_several_scenarios)).collect()
-        })?;
+        });
         let origins =
             self.suites.iter().filter_map(|s| Some((s.name.as_str(), s.build_origin.as_ref()?)));
-        failed_seeds.as_ref().map_or(Ok(()), |path| origin::write_origin_sidecar(path, origins))
+        if let Some(path) = failed_seeds {
+            defer_error(origin::write_origin_sidecar(path, origins));
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use kernel::parallel::jobs_or_cpu_count;
 use kernel::session::Session;
 use kernel::storm::{ClientProtocol, StormConfig};
 use report::interrupt::InterruptHandler;
-use report::terminal::{ColourMode, print_stderr, print_stdout};
+use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use tune::settings::{
     Bound, Choice, Derivation, SearchOptions, TuningRequest, Variation, tune_scenario,
 };
@@ -144,7 +144,7 @@ pub fn tune_and_print(session: &Session, args: &TuneArgs) -> Result<i32, Error> 
     }
     let document = table.to_report_document();
     if let Some(path) = &args.report {
-        document.write_html(path)?;
+        defer_error(document.write_html(path));
     }
     if [TuneFormat::Csv, TuneFormat::Svg].contains(&args.format) {
         table.warning_texts().iter().for_each(|text| print_stderr(&format!("warning: {text}\n")));
