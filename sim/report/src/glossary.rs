@@ -111,7 +111,8 @@ pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     (
         "unreadable",
         "The plan refers to a name or a host that no longer exists. The error is printed below \
-         the table. If it has anchors and no injected bug, the sweep exits with 6.",
+         the table. The sweep exits with 6 if the plan has anchors and no injected bug, or if its \
+         scenario has been renamed.",
     ),
 ];
 

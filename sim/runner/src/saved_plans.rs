@@ -27,6 +27,8 @@
 //! still reproduce. Sources are hashed from the project's directory. If there are none, as in a
 //! user's own project, the hash of the executable is used instead.
 
+mod ownership;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -158,15 +160,13 @@ pub(crate) fn replay_saved_plans_with(
     settings: PlanReplaySettings<'_>,
 ) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
-    let files = saved_plan_files(session, scenario);
-    warn_of_plans_under_other_names(session, scenario_name, scenario);
+    let (files, mut replayed) = ownership::find_plans(session, scenario_name, scenario);
     let load = |file: &PathBuf| session.load_anchored_plan(&root.join(file), scenario);
     let plans: Vec<_> = files.iter().map(load).collect();
     let unanchored = plans.iter().flatten().filter(|it| it.anchors.is_none());
     let failures = unanchored.filter_map(|it| it.plan.expect.as_ref());
     let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
     let policy = PlanReplaySettings { real_failure_plan_count, ..settings };
-    let mut replayed = Vec::new();
     for (index, (file, plan)) in (0..).zip(files.into_iter().zip(plans)) {
         let is_of_other_shard = index % policy.shard.shard_count != policy.shard.number - 1;
         if is_of_other_shard && plan.as_ref().is_ok_and(|it| it.anchors.is_some()) {
@@ -193,58 +193,6 @@ pub(crate) fn replay_saved_plans_with(
         }
     }
     Ok(replayed)
-}
-
-/// Points out the plans that a renamed scenario has left behind. It recognises them by their hash.
-fn warn_of_plans_under_other_names(session: &Session, scenario_name: &str, scenario: &Scenario) {
-    let entries = fs::read_dir(session.project_root().join(SAVED_PLANS_DIR));
-    let files: BTreeSet<_> = entries.into_iter().flatten().flatten().map(|it| it.path()).collect();
-    let old_name = |file: &Path| {
-        let doc = TomlDoc::parse("", &text::read_text_file(file).ok()?, "").ok()?;
-        let mut reader = SettingsReader::new(&doc);
-        let name = reader.read_scalar("plan", "scenario").filter(|it| *it != scenario.name)?;
-        let sibling = Path::new(scenario_name).with_file_name(format!("{name}.toml"));
-        if sibling.exists() || session.load_scenario(&name, &[]).is_ok() {
-            return None;
-        }
-        let sets = reader.read_list("expect", "sets");
-        let sets: Vec<_> = sets.iter().filter_map(|set| split_setting(set)).collect();
-        let current = RunProvenance::current(&*session.load_scenario(scenario_name, &sets).ok()?);
-        (reader.read_scalar("envelope", "scenario")? == current.scenario).then_some(name)
-    };
-    for file in &files {
-        if let Some(name) = old_name(file) {
-            session.emit_diagnostic(&format!(
-                "warning: {} is not replayed, because it was saved when this scenario was called `{name}`; \
-                 change that to `{}` in its name and in `plan.scenario`\n",
-                file.display(),
-                scenario.name
-            ));
-        }
-    }
-}
-
-/// The files of a scenario's plans, relative to the project.
-fn saved_plan_files(session: &Session, scenario: &Scenario) -> Vec<PathBuf> {
-    let root = session.project_root();
-    let prefix = format!("{}-", sanitise_file_name(&scenario.name));
-    let mut files = Vec::new();
-    for entry in fs::read_dir(root.join(SAVED_PLANS_DIR)).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with(&prefix) && text::is_toml(&name) {
-            files.push(Path::new(SAVED_PLANS_DIR).join(name));
-        }
-    }
-    files.sort();
-    files
-}
-
-/// Whether `scenario` has a saved plan with anchors.
-pub(crate) fn has_anchored_plans(session: &Session, scenario: &Scenario) -> bool {
-    saved_plan_files(session, scenario).iter().any(|file| {
-        let plan = session.load_anchored_plan(&session.project_root().join(file), scenario);
-        plan.is_ok_and(|it| it.anchors.is_some())
-    })
 }
 
 /// The settings shared by all replays of a sweep.
@@ -336,13 +284,15 @@ fn stale_plan_result_or_error(
 
 /// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
 /// executable's hash varies between machines. It counts only as the value of `nodes`, when there
-/// are no sources.
+/// are no sources. So is `subject`, which `scenario` covers.
 fn changed_dependencies(
     recorded: &BTreeMap<String, String>,
     current: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let names: BTreeSet<&String> = current.keys().chain(recorded.keys()).collect();
-    let differs = |name: &&String| *name != "build" && recorded.get(*name) != current.get(*name);
+    let differs = |name: &&String| {
+        !["build", "subject"].contains(&name.as_str()) && recorded.get(*name) != current.get(*name)
+    };
     names.into_iter().filter(differs).cloned().collect()
 }
 
@@ -647,6 +597,7 @@ pub fn current_dependency_hashes(
     let lock = root.join("Cargo.lock");
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
     let programs = external_programs_hash(scenario).unwrap_or_default();
+    let subject = ownership::subject_hash(scenario);
     let RunProvenance { version, build, scenario } = RunProvenance::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
@@ -655,6 +606,7 @@ pub fn current_dependency_hashes(
         ("nodes", nodes),
         ("lock", lock),
         ("scenario", scenario),
+        ("subject", subject),
     ];
     Ok(parts.map(|(name, hash)| (name.to_string(), hash)).into())
 }
