@@ -73,7 +73,7 @@ merge() {
         [ -z "$KNOWN" ] || flags+=(--new-only)
     fi
     eval "flags+=($MERGE_FLAGS)"
-    "$WAVETANK" merge "${finished[@]}" --out "$OUT/all" --same-build "${flags[@]}" \
+    "$WAVETANK" merge "${finished[@]}" --out "$OUT/all" "${flags[@]}" \
         --junit "$FOUND/junit.xml" --markdown "$FOUND/failures.md" --failed-seeds "$FOUND/seeds.txt"
 }
 

@@ -11,15 +11,18 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use listing::{Listing, Role};
+use seed::outcome::exit;
 use serde::{Deserialize, Serialize};
-use state::State;
+use state::{Stamp, State};
 
 use crate::error::Error;
 use crate::external_programs::{Access, FileAccesses, is_hidden_from_programs};
 use crate::files::write_atomically;
+use crate::hash::short_hash;
 use crate::json;
 use crate::result_store::read_if_exists;
 
@@ -34,6 +37,9 @@ const LOADER_CACHE: &str = "/etc/ld.so.cache";
 /// and each addition rewrites the list.
 const FAILED_LOOKUPS_MAX: usize = 4_000;
 
+/// The operating system's directories, apart from `/usr/local`. The machines of one sweep may differ there.
+const SYSTEM_DIRECTORIES: [&str; 6] = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr"];
+
 pub(crate) struct ProgramFiles {
     path: PathBuf,
     /// The results directory, without links. A project may contain it.
@@ -43,11 +49,16 @@ pub(crate) struct ProgramFiles {
     /// The entries of listed directories with [`Role::Unclear`]. No run may read one.
     unclear_entries: BTreeSet<PathBuf>,
     needs_replay: bool,
+    /// The paths that were last found unchanged with these stamps, and need not be hashed again.
+    stamps: BTreeMap<(PathBuf, Access), Option<Stamp>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Stored {
     working_directory: String,
+    /// The hash of the host name on which all the states were seen, or else empty.
+    #[serde(default)]
+    machine: String,
     files: BTreeMap<Access, BTreeMap<String, State>>,
     cells: ProgramsByCell,
 }
@@ -56,6 +67,22 @@ impl Stored {
     fn entries(&self) -> impl Iterator<Item = (&Path, Access, &State)> {
         self.files.iter().flat_map(|(access, states)| {
             states.iter().map(|(path, state)| (Path::new(path), *access, state))
+        })
+    }
+
+    /// The entries for single files that can be part of a build.
+    fn build_files(&self) -> impl Iterator<Item = (&Path, Access, &State)> {
+        let is_copied = |path: &Path| {
+            let directory = path.parent().and_then(Path::to_str).unwrap_or_default();
+            self.files.get(&Access::AnyEntry).is_some_and(|it| it.contains_key(directory))
+        };
+        self.entries().filter(move |(path, access, state)| {
+            // A copied project, or `ls -l`, may include the file to which the sweep prints.
+            let is_output =
+                listing::looks_like_output(path) && (*access != Access::Read || is_copied(path));
+            // Any Python outside the simulation may write these. Their sources are listed too.
+            let is_bytecode = path.iter().any(|name| name == "__pycache__");
+            !matches!(state, State::Names(_)) && !is_output && !is_bytecode
         })
     }
 
@@ -97,7 +124,7 @@ impl ProgramFiles {
         let path = dir.join("program_files.json");
         let stored = read_if_exists(&path)?.map(|bytes| {
             // A damaged list vouches for nothing, so it counts as a file that has changed.
-            let files = [(Access::Lookup, [(path.display().to_string(), State::Unknown)].into())];
+            let files = [(Access::Read, [(path.display().to_string(), State::Unknown)].into())];
             serde_json::from_slice(&bytes)
                 .unwrap_or(Stored { files: files.into(), ..Stored::default() })
         });
@@ -111,8 +138,10 @@ impl ProgramFiles {
             opened_at: SystemTime::now(),
             unclear_entries: BTreeSet::new(),
             needs_replay: false,
+            stamps: BTreeMap::new(),
         };
-        files.unclear_entries = files.changed_entries(Role::Unclear).collect();
+        files.unclear_entries =
+            files.changed_entries(Role::Unclear).map(|(entry, _)| entry).collect();
         files.needs_replay = !files.unclear_entries.is_empty();
         Ok(files)
     }
@@ -121,13 +150,46 @@ impl ProgramFiles {
     pub(crate) fn first_changed(&self) -> Option<String> {
         let mut files = self.stored.entries().filter(|(.., it)| !matches!(it, State::Names(_)));
         let changed = files.find(|(path, access, state)| State::now(path, *access) != **state);
-        match changed {
-            Some((path, Access::Command, _)) => {
-                Some(format!("`{}` on PATH", path.file_name()?.display()))
+        let changed = changed.map(|(path, access, _)| (path.to_path_buf(), access));
+        let (path, access) = changed.or_else(|| self.changed_entries(Role::Input).next())?;
+        Some(describe(&path, access))
+    }
+
+    /// A file by which the programs here are another build than those of the stored runs. Unlike
+    /// [`ProgramFiles::first_changed`], it ignores what only moves seeds, because no run is added.
+    pub(crate) fn first_of_other_build(&self) -> Option<String> {
+        let is_same_machine = self.stored.machine == this_machine();
+        let counts = |path: &Path, access: Access| {
+            let is_system = SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it))
+                && !path.starts_with("/usr/local");
+            // Another machine also has other unrelated packages, which a search for a module passes.
+            let is_used = matches!(access, Access::Read | Access::Lookup) && !is_system;
+            is_same_machine || is_used || path.starts_with(&self.stored.working_directory)
+        };
+        let files = self.stored.build_files().filter(|(path, access, state)| {
+            counts(path, *access) && State::now(path, *access) != **state
+        });
+        // The envelope covers the directories that are copied.
+        let entries = self
+            .changed_entries(Role::Input)
+            .filter(|(path, access)| *access == Access::List && counts(path, *access))
+            .filter(|(path, _)| !path.iter().any(|name| name == "__pycache__"));
+        let mut all = files.map(|(path, access, _)| (path.to_path_buf(), access)).chain(entries);
+        all.next().map(|(path, access)| describe(&path, access))
+    }
+
+    /// Fails if a program has been rebuilt, so that a run which has just ended may be another build's.
+    fn require_unchanged(&mut self) -> Result<(), Error> {
+        for (path, access, state) in self.stored.build_files() {
+            // First, so that it does not vouch for a change during the hashing.
+            let stamp = Stamp::of(path, access);
+            let key = (path.to_path_buf(), access);
+            if self.stamps.get(&key) != Some(&stamp) && State::now(path, access) != *state {
+                return Err(rebuilt_error(&describe(path, access)));
             }
-            Some((path, ..)) => Some(path.display().to_string()),
-            None => Some(self.changed_entries(Role::Input).next()?.display().to_string()),
+            self.stamps.insert(key, stamp);
         }
+        Ok(())
     }
 
     /// Whether one of the stored runs must be repeated before the others are reused.
@@ -148,8 +210,9 @@ impl ProgramFiles {
         ))
     }
 
-    /// The entries with this `role` that listed directories have gained or lost.
-    fn changed_entries(&self, role: Role) -> impl Iterator<Item = PathBuf> {
+    /// The entries with this `role` that listed directories have gained or lost, with the access to each
+    /// directory.
+    fn changed_entries(&self, role: Role) -> impl Iterator<Item = (PathBuf, Access)> {
         let mut extensions_read = BTreeMap::<&Path, BTreeSet<_>>::new();
         let mut module_directories = BTreeSet::new();
         for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == Access::Read) {
@@ -173,6 +236,7 @@ impl ProgramFiles {
             changed
                 .filter(|it| !self.results.starts_with(it) && !is_hidden_from_programs(it))
                 .filter(|it| listing.role_of(it) == role)
+                .map(|it| (it, access))
                 .collect()
         })
     }
@@ -194,7 +258,7 @@ impl ProgramFiles {
     }
 
     /// Adds the accesses of a run. One that is already listed keeps its state, which the earlier runs
-    /// depend on. Fails if the run shows that those are stale.
+    /// depend on. Fails if those are stale, or if this run may be another build's.
     pub(crate) fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
         let is_unclear =
             |name: &str| Path::new(name).ancestors().any(|it| self.unclear_entries.contains(it));
@@ -227,7 +291,11 @@ impl ProgramFiles {
                 State::seen_since(name.as_ref(), access, self.opened_at)
             });
         }
-        if has_changed { self.write() } else { Ok(()) }
+        if has_changed {
+            self.stored.machine = this_machine().into();
+            self.write()?;
+        }
+        self.require_unchanged()
     }
 
     /// Updates the stored listings, so that the same entries need no further replay.
@@ -259,8 +327,13 @@ impl ProgramFiles {
     /// or they have tested different programs. Those of the system may differ between machines.
     pub(crate) fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
         self.clear()?;
+        self.stored.machine = this_machine().into();
         for dir in dirs {
-            for (access, states) in ProgramFiles::read(dir)?.stored.files {
+            let Stored { machine, files, .. } = ProgramFiles::read(dir)?.stored;
+            if !files.is_empty() && machine != this_machine() {
+                self.stored.machine.clear();
+            }
+            for (access, states) in files {
                 let known = self.stored.files.entry(access).or_default();
                 for (path, state) in states {
                     if access == Access::Read
@@ -297,4 +370,33 @@ impl ProgramFiles {
     fn write(&self) -> Result<(), Error> {
         write_atomically(&self.path, &json::to_json_line(&self.stored))
     }
+}
+
+/// Fails if a worker has `found` other images or executables than its parent has `expected`.
+pub(crate) fn require_same_programs(
+    expected: &Option<String>,
+    found: &Option<String>,
+) -> Result<(), Error> {
+    if expected == found { Ok(()) } else { Err(rebuilt_error("an executable's path or an image")) }
+}
+
+fn rebuilt_error(what: &str) -> Error {
+    let text = format!(
+        "{what} changed while seeds were running, so neither build was tested; run the command again"
+    );
+    Error::new(exit::VACUOUS, text)
+}
+
+fn describe(path: &Path, access: Access) -> String {
+    match path.file_name().filter(|_| access == Access::Command) {
+        Some(name) => format!("`{}` on PATH", name.display()),
+        None => path.display().to_string(),
+    }
+}
+
+fn this_machine() -> &'static str {
+    static HASH: LazyLock<String> = LazyLock::new(|| {
+        short_hash(&std::fs::read("/proc/sys/kernel/hostname").unwrap_or_default())
+    });
+    &HASH
 }

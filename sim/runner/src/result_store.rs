@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::files::{write_atomically, write_atomically_with};
+use crate::files::{remove_temporary_files, write_atomically, write_atomically_with};
 use crate::hash::short_hash;
 use crate::json;
 
@@ -56,8 +56,9 @@ impl ResultFile {
         envelope: &impl Serialize,
         text: &str,
     ) -> Result<ResultFile, Error> {
-        write_atomically(&dir.join("envelope.json"), &json::to_json_line(envelope))?;
+        // In this order, no interrupt leaves discarded results under the new envelope.
         write_atomically(&dir.join("results.jsonl"), text)?;
+        write_atomically(&dir.join("envelope.json"), &json::to_json_line(envelope))?;
         ResultFile::reopen(dir, lock, text.len())
     }
 
@@ -154,7 +155,10 @@ pub fn lock_directory(dir: &Path) -> Result<FileLock, Error> {
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.map_err(|e| Error::io(&path, &e))?;
     match FileLock::try_new(file) {
-        Ok(lock) => Ok(lock),
+        Ok(lock) => {
+            remove_temporary_files(&dir.join("results.jsonl"));
+            Ok(lock)
+        }
         Err(TryLockError::WouldBlock) => {
             let text = format!(
                 "{}: another process is writing to this directory; choose another one with \

@@ -68,7 +68,7 @@ fn released_sweep_is_fully_summarised() {
     let output = run_wavetank(&["merge", &from, "--out", &to, "--format", "json"]);
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
-        output.status.success() && stderr.contains("another build of this program"),
+        output.status.code() == Some(6) && stderr.contains("another build of this program"),
         "{stderr}"
     );
     let mut lines = parse_json_lines(&output.stdout);

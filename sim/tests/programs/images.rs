@@ -242,16 +242,34 @@ fn a_study_notices_another_image_and_a_changed_bind_mount_but_not_its_own_output
     assert_output(&directory, study, 65, &["library changed"]);
     assert_output(&directory, &format!("{study} --fresh"), 0, &[]);
 
-    // The configuration is part of an image's id.
-    let rebuild = "mkdir new && cd new && tar xf ../app.tar && sed -i s/hello/howdy/ config.json \
-                   && rm ../app.tar && tar cf ../app.tar *";
-    assert!(
-        Command::new("sh")
-            .args(["-c", rebuild])
-            .current_dir(&directory)
-            .status()
-            .unwrap()
-            .success()
-    );
+    rebuild_image(&directory);
     assert_output(&directory, study, 65, &["or an image changed"]);
+}
+
+/// Changes the configuration of `app.tar`, which is part of its id.
+fn rebuild_image(directory: &Path) {
+    let script = "mkdir new && cd new && tar xf ../app.tar && sed -i s/hello/howdy/ config.json \
+                  && tar cf ../new.tar * && mv ../new.tar ../app.tar";
+    let status = Command::new("sh").args(["-c", script]).current_dir(directory).status();
+    assert!(status.unwrap().success());
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn a_sweep_ends_when_its_next_worker_finds_another_image() {
+    let directory = write_host("image_rebuilt", "", "", "true");
+    let line = "sweep s.toml --seeds 0..1000 --jobs 1 --out out";
+    let mut command = wavetank_command(&directory, &line.split(' ').collect::<Vec<_>>());
+    std::thread::scope(|scope| {
+        let sweep = scope.spawn(|| command.output().unwrap());
+        let has_results =
+            || directory.join("out/results.jsonl").metadata().is_ok_and(|it| it.len() > 0);
+        while !sweep.is_finished() && !has_results() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        rebuild_image(&directory);
+        let output = sweep.join().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(6) && errors.contains("an image changed"), "{errors}");
+    });
 }

@@ -101,7 +101,7 @@ fn a_plan_that_cannot_be_replayed_is_no_pass() {
     dir.write_file(PLAN, &plan);
     build_store(&dir, &["TRUNCATE_FIRST"]);
     dir.run_wavetank("merge a --out b")
-        .assert_exit_and_phrases(6, &["the saved plans were not replayed"]);
+        .assert_exit_and_phrases(6, &["these results are of another build"]);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn a_known_bug_still_fails_its_own_plan_after_its_file_is_renamed() {
     let merge = "merge a --out b --known known.jsonl";
     dir.run_wavetank(&format!("{merge} --new-only"))
         .assert_exit_and_phrases(6, &["it may be a new one"]);
-    dir.run_wavetank(&format!("{merge} --remember")).assert_exit_and_phrases(1, &[]);
+    dir.run_wavetank(&format!("{merge} --remember")).assert_exit_and_phrases(6, &[]);
     assert!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap().contains("\"causes\""));
 }
 

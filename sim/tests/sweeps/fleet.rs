@@ -97,10 +97,10 @@ fn resume_and_merge_give_another_build_no_verdict() {
     build_store(&dir, &["SNAPSHOT_NOT_SYNCED"]);
     dir.run_wavetank(&format!("{sweep} --resume"))
         .assert_exit_and_phrases(6, &["NOT TESTED; these results are of another build"]);
-    dir.run_wavetank("merge s --out all --same-build --known known.jsonl --remember")
+    dir.run_wavetank("merge s --out all --known known.jsonl --remember")
         .assert_exit_and_phrases(6, &["NOT TESTED; these results are of another build"]);
     assert_eq!(fs::read_to_string(dir.0.join("known.jsonl")).unwrap(), line);
-    dir.run_wavetank("merge s --out all").assert_exit_and_phrases(0, &["another build"]);
+    dir.run_wavetank("merge s --out all --same-build").assert_exit_and_phrases(6, &[]);
 }
 
 #[test]

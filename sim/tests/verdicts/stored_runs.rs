@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+use std::time::Duration;
 
 use crate::program::wavetank_command;
 use crate::test_dir::TestDir;
@@ -24,7 +26,8 @@ fn stored_passes_are_not_reused_after_a_library_has_changed() {
     sweep("--jobs 1").assert_exit_and_phrases(0, &[]);
     dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
     dir.write_file("library.sh", "false");
-    dir.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
+    dir.run_wavetank("merge kept --out merged")
+        .assert_exit_and_phrases(6, &["NOT TESTED", "library.sh changed"]);
     for flags in ["--out kept", "--out merged", "--resume"] {
         sweep(flags).assert_exit_and_phrases(65, &["library.sh changed"]);
     }
@@ -41,6 +44,7 @@ fn stored_passes_are_not_reused_after_a_library_has_changed() {
     resume().assert_exit_and_phrases(65, &["library.sh changed"]);
     dir.write_file("library.sh", "false");
     other.write_file("library.sh", "true");
+    other.run_wavetank("merge kept --out merged").assert_exit_and_phrases(0, &[]);
     resume().assert_exit_and_phrases(0, &["2 of 2 seeds are there already"]);
 }
 
@@ -84,12 +88,16 @@ fn new_python_module_makes_stored_passes_stale_but_a_report_does_not() {
     dir.write_file("notes.txt", "second");
     dir.write_file("other.toml", "");
     let phrases = ["1 of 1 seeds are there already", "replaying", "other.toml and 1 more"];
+    dir.run_wavetank("merge kept --out all --junit j.xml").assert_exit_and_phrases(0, &[]);
+    fs::remove_file(dir.0.join("j.xml")).unwrap();
+    fs::remove_dir_all(dir.0.join("all")).unwrap();
     dir.run_wavetank(sweep).assert_exit_and_phrases(0, &phrases);
     let again = dir.run_wavetank(sweep);
     again.assert_exit_and_phrases(0, &phrases[..1]);
     assert!(!again.raw_text.contains("replaying"), "{}", again.raw_text);
     dir.write_file("fast.py", "exit(1)");
     dir.run_wavetank(sweep).assert_exit_and_phrases(65, &["fast.py changed"]);
+    dir.run_wavetank("merge kept --out all").assert_exit_and_phrases(6, &["fast.py changed"]);
 }
 
 #[test]
@@ -136,4 +144,43 @@ fn replay_finds_the_first_file_of_a_pattern_in_the_working_directory() {
     dir.write_file("first.conf", "exit 1");
     assert_all(65, &["first.conf was added"]);
     assert_all(65, &["first.conf changed"]);
+}
+
+#[test]
+fn rebuild_ends_a_sweep_or_study_and_none_of_its_runs_is_stored() {
+    // Neither would end by itself.
+    for command in ["sweep s.toml", "study s.toml --vary hosts=1 --measure acks"] {
+        let (dir, _) = project_with_client("rebuilt", "#!/bin/sh\n. \"${0%/*}/library.sh\"");
+        let build = |text| {
+            dir.write_file("new", text);
+            fs::rename(dir.0.join("new"), dir.0.join("library.sh")).unwrap();
+        };
+        build("true");
+        let line = format!("{command} --seeds 0..10000 --jobs 1 --out kept");
+        let mut command = wavetank_command(&dir.0, &line.split(' ').collect::<Vec<_>>());
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let stored = || fs::read_to_string(dir.0.join("kept/results.jsonl")).unwrap_or_default();
+        // The same bytes are the same build.
+        for text in ["true", "false"] {
+            let count = stored().lines().count();
+            while stored().lines().count() < count + 2 {
+                assert!(child.try_wait().unwrap().is_none(), "{line} has ended early");
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            build(text);
+        }
+        let output = child.wait_with_output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(6), "{line}: {errors}");
+        assert!(errors.contains("library.sh changed while seeds were running"), "{errors}");
+        assert!(stored().lines().all(|it| it.contains(r#""verdict":"pass""#)), "{}", stored());
+    }
+}
+
+#[test]
+fn results_without_an_envelope_are_not_taken_for_this_build() {
+    let (dir, sweep) = project_with_client("no-envelope", "#!/bin/sh\ntrue");
+    dir.run_wavetank(sweep).assert_exit_and_phrases(0, &[]);
+    fs::remove_file(dir.0.join("kept/envelope.json")).unwrap();
+    dir.run_wavetank(sweep).assert_exit_and_phrases(65, &["choose another --out"]);
 }

@@ -23,7 +23,7 @@ pub struct MergeArgs {
     /// The directory for the merged results.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Exit with 6 if the results are of another build, instead of returning their verdict.
+    /// Has no effect: results of another build always exit with 6.
     #[arg(long)]
     pub same_build: bool,
     #[command(flatten)]
@@ -68,9 +68,6 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let mut codes = Vec::new();
     for merge in &merges {
         let mut result = merge.run(session, &policy, workers, &mut print_seed)?;
-        if args.same_build {
-            result.withhold_verdict_of_other_build();
-        }
         if is_json {
             let gaps = SweepSummary(&result)
                 .describe_merge_gaps()
@@ -78,8 +75,8 @@ pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
                 .collect::<String>();
             print_stderr(&gaps);
         }
-        codes.push(outputs.conclude(session, &mut result)?);
-        args.search.remember(&result)?;
+        codes.push(outputs.conclude(session, &mut result));
+        args.search.remember(&result);
     }
     outputs.print_swarm_table();
     Ok(worst_exit_code(codes))

@@ -53,7 +53,7 @@ impl SweepSummary<'_> {
             format!(" of {}", format_thousands(seeds.count()))
         };
         let resume_hint = match self.exit_code() {
-            _ if self.is_of_other_build() => "; these results are of another build",
+            _ if self.build_mismatch.is_some() => "; these results are of another build",
             exit::INTERRUPTED if self.tally.has_time_budget => "; add --resume to continue",
             exit::INTERRUPTED => "; run it again to resume",
             _ => "",
@@ -191,10 +191,6 @@ impl SweepSummary<'_> {
                 "shard {shard} did not finish its budget, and has {}:  {resume_command}",
                 count_with_noun(*finished_seeds, "seeds")
             ),
-            MissingSweepPart::SavedPlans => {
-                "the saved plans were not replayed, because the results are of another build"
-                    .to_string()
-            }
             MissingSweepPart::DirWithoutSweep(dir) => {
                 format!("{} contains no sweep results", dir.display())
             }
@@ -244,7 +240,7 @@ impl SweepSummary<'_> {
         let ended = (self.exit_code() == exit::INTERRUPTED).then(|| "  interrupted\n".to_string());
         let ended = ended.or_else(|| {
             let text = "  these results are of another build; this one was not tested\n";
-            self.is_of_other_build().then(|| text.to_string())
+            self.build_mismatch.is_some().then(|| text.to_string())
         });
         let failing = self.replayed_plans.iter().filter(|plan| plan.code != exit::OK);
         let kept = [saved_plans::render_rows(failing, ColourMode::Off)];

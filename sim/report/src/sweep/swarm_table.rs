@@ -108,12 +108,6 @@ impl SwarmTable {
                 | MissingSweepPart::UnspentBudget { shard, resume_command, .. } => {
                     lines.insert(format!("  shard {shard} is incomplete:  {resume_command}\n"));
                 }
-                MissingSweepPart::SavedPlans => {
-                    lines.insert(
-                        "  the results are of another build, so no saved plan was replayed\n"
-                            .into(),
-                    );
-                }
                 MissingSweepPart::DirWithoutSweep(dir) => {
                     let dir = dir.parent().unwrap_or(dir).display();
                     lines.insert(format!("  {dir} lacks the results of some swarms\n"));

@@ -12,8 +12,8 @@ use std::path::Path;
 /// Python imports these files, or reads them to find its modules.
 const MODULE_EXTENSIONS: [&str; 4] = ["py", "pyc", "so", "pth"];
 /// The formats of reports, and of redirected output.
-const OUTPUT_EXTENSIONS: [&str; 9] =
-    ["csv", "html", "json", "jsonl", "log", "md", "svg", "txt", "xml"];
+const OUTPUT_EXTENSIONS: [&str; 10] =
+    ["csv", "html", "json", "jsonl", "log", "md", "out", "svg", "txt", "xml"];
 /// Those among them that are not used for configuration or data too.
 const REPORT_EXTENSIONS: [&str; 3] = ["html", "log", "svg"];
 
@@ -51,7 +51,7 @@ impl Listing<'_> {
             return Role::Unclear;
         }
         let has_other_uses = self.has_working_directory || self.has_modules;
-        let is_like_a_file_read = !has_extension(entry, &OUTPUT_EXTENSIONS)
+        let is_like_a_file_read = !looks_like_output(entry)
             && entry.extension().is_some_and(|it| self.extensions_read.contains(it));
         if !has_other_uses || is_module(entry) || is_like_a_file_read {
             Role::Input
@@ -59,6 +59,10 @@ impl Listing<'_> {
             Role::Unclear
         }
     }
+}
+
+pub(super) fn looks_like_output(path: &Path) -> bool {
+    has_extension(path, &OUTPUT_EXTENSIONS)
 }
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {

@@ -92,6 +92,21 @@ impl State {
     }
 }
 
+/// Metadata that changes whenever a file is written or replaced.
+#[derive(PartialEq, Eq)]
+pub(super) struct Stamp {
+    inode: u64,
+    size: u64,
+    ctime: (i64, i64),
+}
+
+impl Stamp {
+    pub(super) fn of(path: &Path, access: Access) -> Option<Stamp> {
+        let it = metadata(path, access)?;
+        Some(Stamp { inode: it.ino(), size: it.len(), ctime: (it.ctime(), it.ctime_nsec()) })
+    }
+}
+
 fn metadata(path: &Path, access: Access) -> Option<Metadata> {
     if access == Access::Read { path.metadata().ok() } else { path.symlink_metadata().ok() }
 }

@@ -30,14 +30,15 @@ impl Project {
     }
 
     /// Stores a run with these accesses. `meanwhile` happens before the run has reported them.
-    fn run(&self, accesses: &[(&str, Access)], meanwhile: impl FnOnce()) {
+    /// Returns whether the run may be stored.
+    fn run(&self, accesses: &[(&str, Access)], meanwhile: impl FnOnce()) -> bool {
         let mut files = self.open();
         files.clear().unwrap();
         // The times of files lag behind the clock by up to a timer tick.
         std::thread::sleep(Duration::from_millis(25));
         meanwhile();
         let path = |name| self.0.join(name).display().to_string();
-        files.add(accesses.iter().map(|(name, access)| (path(name), *access)).collect()).unwrap();
+        files.add(accesses.iter().map(|(name, access)| (path(name), *access)).collect()).is_ok()
     }
 
     #[track_caller]
@@ -80,9 +81,9 @@ fn whatever_a_lookup_shows_is_compared() {
 fn file_that_changes_during_a_run_is_not_vouched_for() {
     let project = Project::new("meanwhile", &["edited", "replaced", "prepared", "removed", "d/a"]);
     let path = |name| project.0.join(name);
-    project.run(&[("edited", Access::Read)], || project.write("unrelated", "new"));
+    assert!(project.run(&[("edited", Access::Read)], || project.write("unrelated", "new")));
     project.assert_changed(None);
-    project.run(&[("edited", Access::Read)], || project.write("edited", "new"));
+    assert!(!project.run(&[("edited", Access::Read)], || project.write("edited", "new")));
     project.assert_changed(Some("edited"));
     let replace = || fs::rename(path("prepared"), path("replaced")).unwrap();
     project.run(&[("replaced", Access::Read)], replace);
@@ -135,4 +136,34 @@ fn failed_lookups_beyond_the_limit_are_covered_by_their_directory() {
     let last = names.last().unwrap();
     project.write(last, "new");
     project.assert_changed(Some(last));
+}
+
+#[test]
+fn output_of_the_sweep_in_a_copied_project_is_no_rebuild() {
+    let project = Project::new("output", &["app/log.txt", "app/main.py", "config.json"]);
+    for (name, is_rebuild) in [("app/log.txt", false), ("app/main.py", true), ("config.json", true)]
+    {
+        let accesses = [("app", Access::AnyEntry), (name, Access::Read)];
+        assert_eq!(project.run(&accesses, || project.write(name, "new")), !is_rebuild, "{name}");
+    }
+}
+
+#[test]
+fn only_another_machine_may_have_other_system_files() {
+    let project = Project::new("machines", &[]);
+    let cases = [
+        ("/usr/lib/libgone.so", Access::Read, false),
+        ("/usr/local/lib/libgone.so", Access::Read, true),
+        ("/opt/gone/module.py", Access::Lookup, true),
+        ("/opt", Access::FailedLookup, false),
+    ];
+    for (path, access, counts_elsewhere) in cases {
+        let mut files = project.open();
+        files.stored.files =
+            [(access, [(path.into(), State::LeadsTo("old".into()))].into())].into();
+        for (machine, counts) in [(this_machine(), true), ("other", counts_elsewhere)] {
+            files.stored.machine = machine.into();
+            assert_eq!(files.first_of_other_build().is_some(), counts, "{path} on {machine}");
+        }
+    }
 }

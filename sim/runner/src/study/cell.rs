@@ -7,7 +7,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
-use crate::external_programs::has_external_programs;
+use crate::external_programs::images_and_executables_hash;
 use crate::hash::{inputs_hash, short_hash};
 
 /// Everything that a worker needs to run a cell.
@@ -36,13 +36,14 @@ pub struct Cell {
     pub(super) label: String,
     pub(super) inputs: CellInputs,
     pub(super) hash: String,
-    pub(super) runs_programs: bool,
+    /// The hash of its images and of the paths of its executables, if it has any.
+    pub(super) programs: Option<String>,
 }
 
 impl Cell {
     /// The cell of `inputs`, which have been loaded as `scenario`.
     pub fn new(label: String, inputs: CellInputs, scenario: &Scenario) -> Cell {
-        let runs_programs = has_external_programs(scenario);
-        Cell { label, hash: inputs.hash(scenario), inputs, runs_programs }
+        let programs = images_and_executables_hash(scenario);
+        Cell { label, hash: inputs.hash(scenario), inputs, programs }
     }
 }

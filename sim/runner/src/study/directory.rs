@@ -87,13 +87,9 @@ pub(super) type RowsByCellAndSeed = BTreeMap<(String, u64), StudyRunRow>;
 
 impl StudyStore {
     /// Opens or creates a directory. `on_mismatch` decides whether results from a different build,
-    /// or from programs that have changed, are dropped or cause an error.
-    pub fn open(dir: &Path, on_mismatch: OnResultsMismatch) -> Result<OpenedStudyStore, Error> {
-        StudyStore::open_for_cells(dir, on_mismatch, ProgramsByCell::new())
-    }
-
-    /// Like [`StudyStore::open`], and also compares the executables and images of `cells`.
-    pub(super) fn open_for_cells(
+    /// or from programs that have changed, are dropped or cause an error. That includes the executables
+    /// and images of `cells`.
+    pub fn open(
         dir: &Path,
         on_mismatch: OnResultsMismatch,
         cells: ProgramsByCell,
@@ -106,13 +102,11 @@ impl StudyStore {
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
         };
-        let stored = read_if_exists(&dir.join("envelope.json"))?;
-        let is_same_build = stored
-            .as_ref()
-            .is_none_or(|bytes| parse_envelope_json::<StudyEnvelopeJson>(bytes) == envelope);
+        let stored = read_if_exists(&dir.join("envelope.json"))?.unwrap_or_default();
+        let is_same_build = parse_envelope_json::<StudyEnvelopeJson>(&stored) == envelope;
         let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
         if !is_same_build && on_mismatch != OnResultsMismatch::DiscardResults && !bytes.is_empty() {
-            check_schema_version(dir, &stored.unwrap_or_default(), SCHEMA_VERSION)?;
+            check_schema_version(dir, &stored, SCHEMA_VERSION)?;
             let text = "contains results from a different build; choose another --out, or \
                         discard them with --fresh";
             return Err(Error::invalid_at(dir, text));
@@ -243,9 +237,10 @@ mod tests {
     fn store_keeps_runs_in_order_across_reopening() {
         let dir = std::env::temp_dir().join(format!("wavetank-store-{}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
-        let mut store = StudyStore::open(&dir, OnResultsMismatch::Refuse).unwrap().store;
+        let open = |on_mismatch| StudyStore::open(&dir, on_mismatch, ProgramsByCell::new());
+        let mut store = open(OnResultsMismatch::Refuse).unwrap().store;
         assert_eq!(
-            StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap().exit_code,
+            open(OnResultsMismatch::Refuse).err().unwrap().exit_code,
             exit::IO,
             "the directory is locked"
         );
@@ -258,7 +253,7 @@ mod tests {
         let truncated = [&bytes[..], b"{\"half\""].concat();
         std::fs::write(dir.join("results.jsonl"), truncated).unwrap();
         let OpenedStudyStore { mut store, corrupt_lines, other_build_runs, .. } =
-            StudyStore::open(&dir, OnResultsMismatch::Refuse).unwrap();
+            open(OnResultsMismatch::Refuse).unwrap();
         assert_eq!((corrupt_lines, other_build_runs), (1, 0));
         assert_eq!(
             store.stored_result("c0ffee", 3),
@@ -268,15 +263,12 @@ mod tests {
         assert_eq!(std::fs::read(dir.join("results.jsonl")).unwrap(), bytes);
         drop(store);
         std::fs::write(dir.join("envelope.json"), "{}").unwrap();
-        assert_eq!(
-            StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap().exit_code,
-            exit::DATA
-        );
+        assert_eq!(open(OnResultsMismatch::Refuse).err().unwrap().exit_code, exit::DATA);
         let newer_envelope = json!({"schema": SCHEMA_VERSION + 1, "tool": "9.1.0"}).to_string();
         std::fs::write(dir.join("envelope.json"), newer_envelope).unwrap();
-        let refused = StudyStore::open(&dir, OnResultsMismatch::Refuse).err().unwrap();
+        let refused = open(OnResultsMismatch::Refuse).err().unwrap();
         assert!(refused.message.contains("in format 2, written by version 9.1.0,"), "{refused:?}");
-        let opened = StudyStore::open(&dir, OnResultsMismatch::DiscardResults).unwrap();
+        let opened = open(OnResultsMismatch::DiscardResults).unwrap();
         assert_eq!(opened.other_build_runs, 2);
         assert!(opened.store.stored_result("c0ffee", 3).is_none());
         std::fs::remove_dir_all(&dir).unwrap();

@@ -20,6 +20,7 @@ use super::row::StudyRunRow;
 use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
 use crate::error::Error;
+use crate::external_programs::images_and_executables_hash;
 use crate::parallel::ShouldStopFn;
 use crate::preflight::check_machine_for;
 use crate::result_store::OnResultsMismatch;
@@ -85,7 +86,13 @@ impl CellRunner<'_> {
         work: impl FnOnce(&mut CellRunner<'_>) -> T,
     ) -> Result<T, Error> {
         check_machine_for(scenario)?;
-        let opened = StudyStore::open(&config.results_dir, OnResultsMismatch::DiscardResults)?;
+        // The cells are not known yet, so the scenario stands for them.
+        let programs = images_and_executables_hash(scenario).map(|it| (scenario.name.clone(), it));
+        let opened = StudyStore::open(
+            &config.results_dir,
+            OnResultsMismatch::DiscardResults,
+            programs.into_iter().collect(),
+        )?;
         let mut store = opened.report_dropped_runs(session);
         if config.discard_stored_results {
             store.clear()?;

@@ -16,10 +16,8 @@ use super::outcome::StudyResult;
 use super::tasks::{CellSeedRange, CellSeedRangeQueue};
 use super::worker;
 use crate::error::Error;
-use crate::external_programs::images_and_executables_hash;
 use crate::parallel::ShouldStopFn;
 use crate::preflight::check_machine_for;
-use crate::program_files::ProgramsByCell;
 use crate::result_store::OnResultsMismatch;
 use crate::session::Session;
 use crate::worker::{WorkerMessage, WorkerPool};
@@ -155,8 +153,9 @@ impl<'a> ValidatedStudy<'a> {
             || config.discard_stored_results;
         let on_mismatch =
             if replace { OnResultsMismatch::DiscardResults } else { OnResultsMismatch::Refuse };
-        let images = self.programs_by_cell()?;
-        let opened = StudyStore::open_for_cells(&self.results_dir, on_mismatch, images)?;
+        let images =
+            self.cells.iter().filter_map(|it| Some((it.hash.clone(), it.programs.clone()?)));
+        let opened = StudyStore::open(&self.results_dir, on_mismatch, images.collect())?;
         if opened.other_build_runs > 0 {
             let path = opened.store.results_file.path.display();
             let runs = count_with_noun(opened.other_build_runs, "stored runs");
@@ -167,16 +166,6 @@ impl<'a> ValidatedStudy<'a> {
             store.clear()?;
         }
         Ok(store)
-    }
-
-    fn programs_by_cell(&self) -> Result<ProgramsByCell, Error> {
-        let mut programs = ProgramsByCell::new();
-        for (index, cell) in self.cells.iter().enumerate().filter(|(_, it)| it.runs_programs) {
-            let scenario = self.loaded_study.load_cell_scenario(self.session, index)?;
-            programs
-                .extend(images_and_executables_hash(&scenario).map(|it| (cell.hash.clone(), it)));
-        }
-        Ok(programs)
     }
 
     fn note_unless_quiet(&self, text: &str) {

@@ -57,7 +57,11 @@ impl TaskSource for CellSeedRangeQueue {
     }
 
     fn worker_request_line(&self, task: &CellSeedRange, seeds: &Range<u64>) -> String {
-        to_json_line(&StudyWorkerRequest { cell: task.cell.inputs.clone(), seeds: seeds.clone() })
+        to_json_line(&StudyWorkerRequest {
+            cell: task.cell.inputs.clone(),
+            programs: task.cell.programs.clone(),
+            seeds: seeds.clone(),
+        })
     }
 
     fn seed_label(&self, task: &CellSeedRange, seed: u64) -> String {

@@ -21,7 +21,8 @@ use serde::{Deserialize, Serialize};
 use super::cell::CellInputs;
 use super::row::StudyRunRow;
 use crate::error::Error;
-use crate::external_programs::FilesReadCursor;
+use crate::external_programs::{FilesReadCursor, images_and_executables_hash};
+use crate::program_files::require_same_programs;
 use crate::session::{Session, save_costs_of_run};
 use crate::worker::WorkerLaunchConfig;
 use crate::worker::child::{
@@ -51,6 +52,8 @@ impl SeedNotRunResponse {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StudyWorkerRequest {
     pub cell: CellInputs,
+    /// The images and executables that the parent has found for the cell.
+    pub programs: Option<String>,
     pub seeds: Range<u64>,
 }
 
@@ -74,13 +77,16 @@ pub fn serve_study_requests(
     if !arguments.is_empty() {
         return Err(bad_arguments_error(arguments));
     }
-    send_response(&WorkerHandshake::new(name));
+    send_response(&WorkerHandshake::new(name, None));
     let mut loaded: Option<(CellInputs, String, Arc<Scenario>)> = None;
     let mut files_read = FilesReadCursor::default();
     let parse = |line: &str| serde_json::from_str(line).ok();
-    for StudyWorkerRequest { cell, seeds } in spawn_request_reader(parse)? {
+    for StudyWorkerRequest { cell, programs, seeds } in spawn_request_reader(parse)? {
         if loaded.as_ref().is_none_or(|(previous, ..)| *previous != cell) {
-            match session.load_scenario(&cell.scenario, &cell.overrides) {
+            let scenario = session.load_scenario(&cell.scenario, &cell.overrides).and_then(|it| {
+                require_same_programs(&programs, &images_and_executables_hash(&it)).map(|()| it)
+            });
+            match scenario {
                 Ok(scenario) => loaded = Some((cell.clone(), cell.hash(&scenario), scenario)),
                 // The parent has loaded it, so a file has changed since.
                 Err(error) => {
@@ -130,7 +136,7 @@ mod tests {
             overrides: vec![("run".into(), "sh -c 'a=1\nb'".into())],
             metrics: vec!["write_p99".into()],
         };
-        let request = StudyWorkerRequest { cell, seeds: 5..u64::MAX };
+        let request = StudyWorkerRequest { cell, programs: None, seeds: 5..u64::MAX };
         let line = crate::json::to_json_line(&request);
         assert_eq!(line.lines().count(), 1);
         assert_eq!(serde_json::from_str::<StudyWorkerRequest>(&line).unwrap(), request);

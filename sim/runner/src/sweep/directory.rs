@@ -55,14 +55,14 @@ pub fn open_sweep_directory(
     if stored_bytes.is_none() && on_mismatch == OnResultsMismatch::RequireExisting {
         return Err(no_sweep_error());
     }
-    let stored: Option<SweepManifest> = stored_bytes.as_deref().map(parse_envelope_json);
-    let same_inputs = stored.as_ref().is_none_or(|stored| stored.same_inputs(manifest));
+    // Results without an envelope, as after an interrupted merge, may be of any build.
+    let stored_bytes = stored_bytes.unwrap_or_default();
+    let stored: SweepManifest = parse_envelope_json(&stored_bytes);
+    let same_inputs = stored.same_inputs(manifest);
     let bytes = read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default();
     let mut program_files = ProgramFiles::read(dir)?;
-    if let Some(stored) = stored.filter(|_| !same_inputs && !bytes.is_empty())
-        && on_mismatch != OnResultsMismatch::DiscardResults
-    {
-        check_schema_version(dir, &stored_bytes.unwrap_or_default(), SCHEMA_VERSION)?;
+    if !same_inputs && !bytes.is_empty() && on_mismatch != OnResultsMismatch::DiscardResults {
+        check_schema_version(dir, &stored_bytes, SCHEMA_VERSION)?;
         let why = if stored.same_build(manifest) || !stored.same_scenario_and_args(manifest) {
             OTHER_SWEEP
         } else if on_mismatch == OnResultsMismatch::RequireExisting {

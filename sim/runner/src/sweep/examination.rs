@@ -3,6 +3,7 @@
 //! the same runs as a single sweep. Nothing of it is stored with the results.
 
 use std::path::Path;
+use std::sync::Mutex;
 
 use super::runner::{SeedRunner, WorkerConfig};
 use super::spec::{LoadedRunSpec, SeedRequest};
@@ -11,6 +12,7 @@ use super::tasks::TaskQueue;
 use crate::costs;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
+use crate::program_files::ProgramFiles;
 use crate::replayer::WORK_PER_SECOND;
 use crate::result::SeedResult;
 use crate::session::Session;
@@ -50,6 +52,8 @@ pub(super) struct Examiner<'a> {
     /// Where its results are.
     pub directory: &'a Path,
     pub workers: WorkerConfig,
+    /// The files of the build that the results are of. A replay with another must not explain them.
+    pub program_files: Option<&'a Mutex<ProgramFiles>>,
 }
 
 impl Examiner<'_> {
@@ -86,7 +90,8 @@ impl Examiner<'_> {
             let seed_timeout = timeout.checked_mul(REPLAYS_PER_FAILURE as u32);
             let workers = WorkerConfig { seed_timeout, ..self.workers };
             let runner =
-                SeedRunner::new(self.session, self.loaded_spec, TaskQueue::of_requests(batch));
+                SeedRunner::new(self.session, self.loaded_spec, TaskQueue::of_requests(batch))
+                    .with_program_files(self.program_files);
             runner.run(&workers, stop, &mut |result| {
                 // A replay that has hung must not cost as much again.
                 work += result.examined.as_ref().map_or(effort.work_max / 2, |it| it.work);

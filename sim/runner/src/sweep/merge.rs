@@ -1,8 +1,8 @@
 //! Merges the directories of a sweep's shards into one. Unless they are searches or had a time budget,
 //! it has the same summary and exit code as an unsharded sweep. The directories must have the same
 //! build, scenario and options, but may have any seeds and shards. The summary uses the local scenario,
-//! so that must match too. Results from a different build are still summarised, with a message that
-//! lists the differences (see `other_build`).
+//! so that must match too. Results from a different build are still summarised, but give this one no
+//! verdict (see `other_build`).
 //!
 //! Whatever is missing (see `gaps`) makes the merged sweep `unknown` (exit code 6) unless there is a
 //! worse failure. A directory without a sweep is invalid input (exit code 65), but the other results
@@ -24,7 +24,7 @@ use super::directory::{self, SCENARIO_COPY_DIRECTORY, parse_seed_result};
 use super::envelope::SweepManifest;
 use super::examination::Examiner;
 use super::other_build::BuildMismatch;
-use super::outcome::{MissingSweepPart, SweepResult};
+use super::outcome::SweepResult;
 use super::runner::WorkerConfig;
 use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
@@ -71,15 +71,22 @@ impl Merge {
         let loaded = LoadedRunSpec::new(session, as_stored)?;
         let scenario = &loaded.scenario;
         let local_envelope = SweepManifest::new(&loaded, &shards.range.clone().into())?;
-        let build_mismatch = check_build_and_scenario(
-            session,
-            &shards.envelope,
-            &local_envelope,
-            &shards.all[0].dir,
-        )?;
+        let first_dir = &shards.all[0].dir;
+        let build_mismatch = BuildMismatch::detect(&shards.envelope, &local_envelope);
+        if build_mismatch.is_none() && !shards.envelope.same_inputs(&local_envelope) {
+            let text = "the scenario or plan has changed since this sweep was run";
+            return Err(Error::invalid_at(first_dir, text));
+        }
         let _lock = directory::lock_merge_directory(&self.out, &shards.envelope)?;
         let mut program_files = ProgramFiles::read(&self.out)?;
         program_files.replace_with_union(&self.dirs)?;
+        let build_mismatch = build_mismatch.or_else(|| {
+            let file = program_files.first_of_other_build()?;
+            Some(BuildMismatch::of_changed_file(&shards.envelope, file))
+        });
+        if let Some(other) = &build_mismatch {
+            session.emit_diagnostic(&other.format_note(first_dir, &scenario.name));
+        }
 
         let is_fix = session.is_fix_scenario(&run_spec.scenario, scenario);
         let mut tally = policy.empty_tally(scenario, 1, is_fix);
@@ -104,7 +111,7 @@ impl Merge {
         });
         read_error.map_or(written, Err)?;
 
-        let mut merge_gaps =
+        let merge_gaps =
             gaps::find_gaps(&shards, &lines, &run_spec, session.registry.launch_command());
         let mut seeds = shards.range.clone();
         if let Some(budget) = &mut shards.envelope.sweep.budget {
@@ -125,19 +132,23 @@ impl Merge {
                 scenario,
                 settings,
             )?;
-            let examiner =
-                Examiner { session, loaded_spec: &loaded, directory: &self.out, workers };
+            let examiner = Examiner {
+                session,
+                loaded_spec: &loaded,
+                directory: &self.out,
+                workers,
+                program_files: None,
+            };
             examiner.run(&tally, &|| false)?.iter().for_each(|run| tally.add_examined(run));
-        } else if saved_plans::has_anchored_plans(session, scenario) {
-            merge_gaps.push(MissingSweepPart::SavedPlans);
         }
+        let untested = build_mismatch.as_ref().map(|_| exit::VACUOUS);
         Ok(SweepResult {
             run_spec,
             replayed_plans,
             merge_gaps,
             build_origin: Some(shards.envelope.origin()),
             build_mismatch,
-            abort_exit_code: self.has_invalid_dir.then_some(exit::DATA),
+            abort_exit_code: self.has_invalid_dir.then_some(exit::DATA).or(untested),
             elapsed: started.elapsed(),
             results_path,
             ..SweepResult::new(session, &loaded, seeds.into(), tally)
@@ -176,25 +187,6 @@ fn copy_costs(dir: &Path, out: &Path, number: u64) -> Result<(), Error> {
     }
     let text = std::fs::read_to_string(&file).map_err(|error| Error::io(&file, &error))?;
     costs::write_file(&costs::path_in_sweep(out, number), &text)
-}
-
-/// Reports results from a different build, and rejects results of a different scenario.
-fn check_build_and_scenario(
-    session: &Session,
-    stored: &SweepManifest,
-    local: &SweepManifest,
-    dir: &Path,
-) -> Result<Option<BuildMismatch>, Error> {
-    let other = BuildMismatch::detect(stored, local);
-    match &other {
-        Some(other) => session.emit_diagnostic(&other.format_note(dir, &local.scenario)),
-        None if stored.same_inputs(local) => {}
-        None => {
-            let text = "the scenario or plan has changed since this sweep was run";
-            return Err(Error::invalid_at(dir, text));
-        }
-    }
-    Ok(other)
 }
 
 /// Reconstructs the run spec of the sweep that wrote `manifest`.

@@ -1,5 +1,5 @@
-//! Results from a different build of the simulator. They can be summarised, but are never mixed
-//! with new results, because their origin would be lost. The summary uses the current scenario,
+//! Results from a different build of the simulator or of the programs. They can be summarised, but
+//! give no verdict, and are never mixed with new results. The summary uses the current scenario,
 //! which may have changed since. The tables that differ are reported if the envelope records their
 //! hashes.
 
@@ -21,6 +21,8 @@ pub struct BuildMismatch {
     /// The scenario tables whose values have changed since. `None` if the envelope does not record
     /// enough to tell.
     pub changed_scenario_tables: Option<Vec<String>>,
+    /// The library or module that differs, if the executables do not.
+    changed_file: Option<String>,
 }
 
 impl BuildMismatch {
@@ -38,12 +40,28 @@ impl BuildMismatch {
             }
             _ => None,
         };
-        Some(BuildMismatch { stored_origin: stored.origin(), changed_scenario_tables: changed })
+        Some(BuildMismatch {
+            stored_origin: stored.origin(),
+            changed_scenario_tables: changed,
+            changed_file: None,
+        })
+    }
+
+    /// The mismatch of results whose envelope is this build's, but whose programs read another `file`.
+    pub(super) fn of_changed_file(stored: &SweepManifest, file: String) -> BuildMismatch {
+        BuildMismatch {
+            stored_origin: stored.origin(),
+            changed_scenario_tables: Some(Vec::new()),
+            changed_file: Some(file),
+        }
     }
 
     /// Returns the message that tells the user about the different build.
     pub(super) fn format_note(&self, dir: &Path, scenario: &str) -> String {
         let dir = dir.display();
+        if let Some(file) = &self.changed_file {
+            return format!("{dir}: these results are from another build, before {file} changed\n");
+        }
         let version = &self.stored_origin.version;
         let changed = match self.changed_scenario_tables.as_deref() {
             Some([]) => String::new(),

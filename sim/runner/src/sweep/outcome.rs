@@ -40,7 +40,7 @@ pub struct SweepResult {
     pub merge_gaps: Vec<MissingSweepPart>,
     /// The build that ran the seeds; `None` for output that must not depend on it.
     pub build_origin: Option<RunProvenance>,
-    /// Set if the results are from a different build than the running one.
+    /// Set if the results are from a different build than the running one, which then has no verdict.
     pub build_mismatch: Option<BuildMismatch>,
     /// A warning that seeds from a list of recorded failures have now passed.
     pub not_reproduced_warning: Option<String>,
@@ -92,8 +92,6 @@ pub enum MissingSweepPart {
     /// A directory without a sweep. It is reported separately because its seeds may be outside the
     /// merged range, where they would not be noticed as missing.
     DirWithoutSweep(PathBuf),
-    /// The replay of the plans with anchors, because the results are of another build.
-    SavedPlans,
 }
 
 impl SweepResult {
@@ -128,20 +126,6 @@ impl SweepResult {
             elapsed: Duration::ZERO,
             results_path: PathBuf::new(),
         }
-    }
-
-    /// Gives this build no verdict if the results are of another.
-    #[doc(hidden)]
-    pub fn withhold_verdict_of_other_build(&mut self) {
-        if self.build_mismatch.is_some() {
-            self.abort_exit_code.get_or_insert(exit::VACUOUS);
-        }
-    }
-
-    /// Whether the results of another build were only summarised, so that this one has no verdict.
-    #[doc(hidden)]
-    pub fn is_of_other_build(&self) -> bool {
-        self.build_mismatch.is_some() && self.abort_exit_code == Some(exit::VACUOUS)
     }
 
     /// The exit code of the sweep; 0 if it passed.

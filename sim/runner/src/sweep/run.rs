@@ -229,7 +229,8 @@ impl<'a> Sweep<'a> {
             is_other_build,
             budget_deadline,
             tasks,
-            program_files,
+            manifest,
+            program_files: Mutex::new(program_files),
             state: Arc::new(Mutex::new(state)),
         })
     }
@@ -261,16 +262,27 @@ impl<'a> Sweep<'a> {
     }
 
     /// Ends a sweep whose seeds have all run.
-    fn conclude(&self, state: &Mutex<SweepState>, stop: ShouldStopFn<'_>) -> Result<(), Error> {
+    fn conclude(
+        &self,
+        state: &Mutex<SweepState>,
+        mut manifest: SweepManifest,
+        program_files: &Mutex<ProgramFiles>,
+        stop: ShouldStopFn<'_>,
+    ) -> Result<(), Error> {
         let Some(tally) = lock_ignoring_poison(state).final_tally() else { return Ok(()) };
         let directory = &self.directory();
-        let mut manifest = self.manifest()?;
         if let Some(budget) = &mut manifest.sweep.budget {
             budget.is_spent = true;
             write_atomically(&directory.join("envelope.json"), &to_json_line(&manifest))?;
         }
         let Sweep { session, loaded_spec, config, .. } = self;
-        let examiner = Examiner { session, loaded_spec, directory, workers: config.worker_config };
+        let examiner = Examiner {
+            session,
+            loaded_spec,
+            directory,
+            workers: config.worker_config,
+            program_files: Some(program_files),
+        };
         let examined = examiner.run(&tally, stop)?;
         // Otherwise the totals would be copied to be changed.
         drop(tally);
@@ -374,7 +386,9 @@ pub struct LockedSweep<'a> {
     is_other_build: bool,
     budget_deadline: Option<Instant>,
     tasks: TaskQueue,
-    program_files: ProgramFiles,
+    /// As it was before the first seed. The programs may be rebuilt after the last.
+    manifest: SweepManifest,
+    program_files: Mutex<ProgramFiles>,
     state: Arc<Mutex<SweepState>>,
 }
 
@@ -416,8 +430,8 @@ impl LockedSweep<'_> {
         } else if config.apply_ci_time_limit {
             tasks.deadline = Some(Instant::now() + Duration::from_secs(ci.seconds));
         }
-        let mut runner =
-            SeedRunner::new(session, loaded_spec, tasks).with_program_files(self.program_files);
+        let mut runner = SeedRunner::new(session, loaded_spec, tasks)
+            .with_program_files(Some(&self.program_files));
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         let directory = self.sweep.directory();
@@ -461,7 +475,10 @@ impl LockedSweep<'_> {
             return Ok(());
         }
         lock_ignoring_poison(&self.state).finalize_results()?;
-        if self.is_other_build { Ok(()) } else { self.sweep.conclude(&self.state, stop) }
+        if self.is_other_build {
+            return Ok(());
+        }
+        self.sweep.conclude(&self.state, self.manifest, &self.program_files, stop)
     }
 }
 

@@ -18,7 +18,9 @@ use super::spec::LoadedRunSpec;
 use super::tasks::{SeedTask, TaskQueue};
 use super::worker;
 use crate::error::Error;
-use crate::external_programs::{FilesReadCursor, has_external_programs};
+use crate::external_programs::{
+    FilesReadCursor, has_external_programs, images_and_executables_hash,
+};
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison, run_workers};
 use crate::program_files::ProgramFiles;
 use crate::replayer::default_seed_timeout;
@@ -98,7 +100,7 @@ pub(super) struct SeedRunner<'a> {
     pub tasks: TaskQueue,
     peak_usage: Mutex<PeakUsage>,
     /// `None` if the results are not stored, or depend on no external program.
-    program_files: Option<Mutex<ProgramFiles>>,
+    program_files: Option<&'a Mutex<ProgramFiles>>,
     /// Called on a worker's thread as soon as a run fails, before any second run.
     pub on_failure: &'a (dyn Fn(&SeedResult) + Sync),
 }
@@ -120,9 +122,9 @@ impl<'a> SeedRunner<'a> {
     }
 
     /// Adds the files that the programs of each run have read to `files`.
-    pub fn with_program_files(self, files: ProgramFiles) -> SeedRunner<'a> {
+    pub fn with_program_files(self, files: Option<&'a Mutex<ProgramFiles>>) -> SeedRunner<'a> {
         let has_programs = has_external_programs(&self.loaded_spec.scenario);
-        SeedRunner { program_files: has_programs.then(|| Mutex::new(files)), ..self }
+        SeedRunner { program_files: files.filter(|_| has_programs), ..self }
     }
 
     /// Runs the seeds and passes each result to `finished`, in any order. The first error stops all
@@ -164,12 +166,14 @@ impl<'a> SeedRunner<'a> {
 
     fn launch_config(&self, workers: &WorkerConfig) -> WorkerLaunchConfig {
         let arguments = worker::worker_arguments(&self.loaded_spec.spec, workers.memory_limit);
-        WorkerLaunchConfig::new(
+        let mut config = WorkerLaunchConfig::new(
             self.session,
             arguments,
             self.loaded_spec.inputs_hash(),
             workers.timeout_for(&self.loaded_spec.scenario),
-        )
+        );
+        config.programs_id = images_and_executables_hash(&self.loaded_spec.scenario);
+        config
     }
 
     fn run_on_threads(
@@ -205,6 +209,7 @@ impl<'a> SeedRunner<'a> {
             && let Err(error) = lock_ignoring_poison(files).add(paths)
         {
             let _ = messages.send(WorkerMessage::Fatal(error));
+            return;
         }
         if task.request.examines {
             let _ = messages.send(WorkerMessage::Result(run));

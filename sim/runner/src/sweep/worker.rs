@@ -9,7 +9,7 @@ use host::unit::Size;
 
 use super::spec::{LoadedRunSpec, ScenarioRunSpec, SeedRequest};
 use crate::error::Error;
-use crate::external_programs::FilesReadCursor;
+use crate::external_programs::{FilesReadCursor, images_and_executables_hash};
 use crate::result::SeedResult;
 use crate::session::Session;
 use crate::worker::child;
@@ -32,7 +32,8 @@ pub fn serve_seed_requests(
     let spec = ScenarioRunSpec::from_arguments(scenario, arguments)
         .ok_or_else(|| child::bad_arguments_error(arguments))?;
     let loaded = LoadedRunSpec::new(session, spec)?;
-    child::send_response(&child::WorkerHandshake::new(&loaded.inputs_hash()));
+    let programs = images_and_executables_hash(&loaded.scenario);
+    child::send_response(&child::WorkerHandshake::new(&loaded.inputs_hash(), programs));
     let parse = |line: &str| serde_json::from_str::<SeedRequest>(line).ok();
     let mut files_read = FilesReadCursor::default();
     for request in child::spawn_request_reader(parse)? {

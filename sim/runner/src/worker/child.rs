@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, channel};
 use host::unit::Size;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use seed::outcome::exit;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::json;
@@ -23,16 +23,18 @@ const UNTOUCHED_MEMORY_ALLOWANCE: u64 = 64 << 20;
 
 /// A worker's first response. It holds a hash of the worker's inputs, which the parent compares
 /// with its own.
-#[derive(Serialize)]
-pub struct WorkerHandshake<'a> {
+#[derive(Serialize, Deserialize)]
+pub struct WorkerHandshake {
     seed: u64,
-    ready: &'a str,
+    pub ready: String,
+    /// The hash of its images and of the paths of its executables, which each process finds only once.
+    pub programs: Option<String>,
 }
 
-impl WorkerHandshake<'_> {
+impl WorkerHandshake {
     /// Returns the first response of a worker whose inputs hash to `inputs_hash`.
-    pub fn new(inputs_hash: &str) -> WorkerHandshake<'_> {
-        WorkerHandshake { seed: 0, ready: inputs_hash }
+    pub fn new(inputs_hash: &str, programs: Option<String>) -> WorkerHandshake {
+        WorkerHandshake { seed: 0, ready: inputs_hash.into(), programs }
     }
 }
 

@@ -20,8 +20,8 @@ use seed::outcome::{FailureClass, exit};
 
 use super::child::WorkerHandshake;
 use crate::error::Error;
-use crate::json;
 use crate::parallel::ShouldStopFn;
+use crate::program_files::require_same_programs;
 use crate::result_store::verify_and_strip_checksum;
 use crate::session::Session;
 
@@ -40,6 +40,8 @@ pub struct WorkerLaunchConfig {
     /// Identifies the inputs that the parent read. A worker must report the same value, or it would
     /// run something else.
     pub inputs_id: String,
+    /// The same for [`WorkerHandshake::programs`].
+    pub programs_id: Option<String>,
     /// The wall time limit of a seed.
     pub seed_timeout: Duration,
     /// Receives all worker output that is not a response.
@@ -57,6 +59,7 @@ impl WorkerLaunchConfig {
         WorkerLaunchConfig {
             arguments,
             inputs_id,
+            programs_id: None,
             seed_timeout,
             on_diagnostic: session.diagnostic_sink,
         }
@@ -133,12 +136,16 @@ impl WorkerProcess {
         };
         let mut process =
             WorkerProcess { id, seeds_requested: 0, child, stdin, responses, stderr_thread };
-        let expected = json::to_json_string(&WorkerHandshake::new(&launch.inputs_id));
         match process.wait_for_response(0, stop, launch.seed_timeout) {
-            Ok(text) if text == expected => Ok(process),
-            Ok(_) => Err(Error::invalid_data(
-                "the scenario or plan changed while the sweep was running; run it again",
-            )),
+            Ok(text) => {
+                let found = serde_json::from_str::<WorkerHandshake>(&text).ok();
+                let found = found.filter(|it| it.ready == launch.inputs_id).ok_or_else(|| {
+                    Error::invalid_data(
+                        "the scenario or plan changed while the sweep was running; run it again",
+                    )
+                })?;
+                require_same_programs(&launch.programs_id, &found.programs).map(|()| process)
+            }
             Err(NoResponseReason::Stopped) => Ok(process),
             Err(NoResponseReason::Died(_, why)) => Err(failure(format!(
                 "failed to start: {why}. Either its inputs have changed, or {MISSING_SERVE_CALL_MSG}"
