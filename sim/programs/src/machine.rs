@@ -95,7 +95,7 @@ impl Machine {
             debugger: Debugger::new(&host),
             control: launch.controller.clone().map(ControlDevice::new),
             ignored_assertions: launch.ignored_assertions.clone(),
-            futexes: Futexes::default(),
+            futexes: Futexes::new(vfs.kernel.futex_waiters.clone()),
             turns: Cell::new(0),
             has_changed_disk: Cell::new(false),
             unsupported_syscalls: RefCell::default(),

@@ -54,6 +54,36 @@ fn a_shared_volume_has_one_set_of_files_locks_sockets_and_pages() {
 }
 
 #[test]
+fn a_futex_in_a_shared_file_wakes_a_waiter_in_another_container() {
+    let first = "peer hold /v/mutex 1; peer post /v/semaphore";
+    let second = "sleep 0.5; peer wait /mnt/semaphore 2 & peer take /mnt/mutex 2; wait $!";
+    // The same offset of another file is another futex.
+    let third = "not peer wait /v/other 2";
+    let volume = "volumes: ['v:/v']";
+    let services =
+        [("a", volume, first), ("b", "volumes: ['v:/mnt']", second), ("c", volume, third)];
+    assert_all_succeed("engine_futex", "volumes: {v: {}}", &services);
+}
+
+#[test]
+fn a_killed_container_releases_its_robust_mutex_and_stops_waiting() {
+    let volume = "volumes: ['v:/v']";
+    let services = [
+        ("a", volume, "test -e /v/mutex || peer hold /v/mutex 9999"),
+        ("b", volume, "test -e /v/b || { touch /v/b; sleep 0.2; peer take /v/mutex 9999; }"),
+        ("c", volume, "sleep 0.4; peer take /v/mutex 9999"),
+    ];
+    let directory = write_services("engine_robust", "volumes: {v: {}}", &services);
+    assert_storm(&directory, CALM, 0, &[]);
+    let crash =
+        |name, when| format!("[[fault]]\nkind = 'crash'\non = '{{{name}}}'\nwhen = '{when}'\n");
+    let saved = fs::read_to_string(directory.join("s.toml")).unwrap();
+    let faults = crash("b", "1s") + &crash("a", "1.5s");
+    fs::write(directory.join("s.toml"), format!("{saved}\n{faults}")).unwrap();
+    assert_output(&directory, "run s.toml --logs", 0, &["/c out | the owner died"]);
+}
+
+#[test]
 fn overlapping_binds_and_volumes_from_are_shared_between_users() {
     assert_all_succeed(
         "engine_binds",

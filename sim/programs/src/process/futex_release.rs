@@ -63,7 +63,7 @@ impl<'a> FutexRelease<'a> {
     pub fn wake(self) {
         if self.ends_all_threads && !self.keys.is_empty() {
             // A thread that is about to end must not use up the wakeup of another process.
-            self.machine.futexes.evict_shared_waiters(self.process.pid);
+            self.machine.futexes.evict_shared_waiters(self.process);
         }
         for key in self.keys {
             self.machine.futexes.wake(key, ANY_BITSET, 1);

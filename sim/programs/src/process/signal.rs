@@ -274,7 +274,7 @@ fn take_default_action(
             if !thread.process.is_stopped.replace(true) {
                 thread.process.stop_count.update(|count| count + 1);
                 // Its waiters must not use up the wakes that are meant for running processes.
-                machine.futexes.evict_shared_waiters(thread.process.pid);
+                machine.futexes.evict_shared_waiters(&thread.process);
                 report_change(machine, &thread.process, WaitStatus::Stopped(info.signal()));
             }
         }

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::WaitQueue;
-use crate::abi::Pid;
 use crate::process::Process;
+use crate::tracer::HostPid;
 
 /// Matches every waiter. `FUTEX_BITSET_MATCH_ANY`.
 pub const ANY_BITSET: u32 = u32::MAX;
@@ -48,7 +48,8 @@ impl FutexKey {
 }
 
 pub struct Waiter {
-    pid: Pid,
+    /// Unlike a simulated pid, it does not repeat in another container.
+    host_pid: HostPid,
     key: Cell<FutexKey>,
     bitset: u32,
     pub is_woken: Cell<bool>,
@@ -57,22 +58,37 @@ pub struct Waiter {
     pub queue: Rc<WaitQueue>,
 }
 
-/// All futex waiters of a host.
-#[derive(Default)]
-pub struct Futexes(RefCell<VecDeque<Rc<Waiter>>>);
+/// Waiters in order of arrival.
+pub type Waiters = RefCell<VecDeque<Rc<Waiter>>>;
+
+/// The futex waiters that the threads of a host can wake.
+pub struct Futexes {
+    /// Those on the host's private memory.
+    own: Waiters,
+    /// Those on shared mappings, of all containers on the kernel.
+    shared: Rc<Waiters>,
+}
 
 impl Futexes {
+    pub fn new(shared: Rc<Waiters>) -> Futexes {
+        Futexes { own: Waiters::default(), shared }
+    }
+
+    fn waiters(&self, key: FutexKey) -> &Waiters {
+        if matches!(key, FutexKey::Shared { .. }) { &self.shared } else { &self.own }
+    }
+
     /// Queues a waiter until the result is dropped.
-    pub fn enqueue(&self, pid: Pid, key: FutexKey, bitset: u32) -> QueuedWaiter<'_> {
+    pub fn enqueue(&self, process: &Process, key: FutexKey, bitset: u32) -> QueuedWaiter<'_> {
         let waiter = Rc::new(Waiter {
-            pid,
+            host_pid: process.host_pid,
             key: Cell::new(key),
             bitset,
             is_woken: Cell::new(false),
             woken_by: Cell::new(None),
             queue: Rc::default(),
         });
-        self.0.borrow_mut().push_back(waiter.clone());
+        self.waiters(key).borrow_mut().push_back(waiter.clone());
         QueuedWaiter { futexes: self, waiter }
     }
 
@@ -89,7 +105,7 @@ impl Futexes {
         limit: usize,
         caller: impl Fn() -> Option<String>,
     ) -> usize {
-        self.wake_matching(limit, |waiter| {
+        wake_matching(self.waiters(key), limit, |waiter| {
             let matches = waiter.key.get() == key && waiter.bitset & bitset != 0;
             if matches {
                 waiter.woken_by.set(caller());
@@ -99,38 +115,23 @@ impl Futexes {
     }
 
     /// Wakes a process's waiters on shared memory spuriously, as futex(2) allows.
-    pub fn evict_shared_waiters(&self, pid: Pid) {
-        self.wake_matching(usize::MAX, |waiter| {
-            waiter.pid == pid && matches!(waiter.key.get(), FutexKey::Shared { .. })
-        });
-    }
-
-    fn wake_matching(&self, limit: usize, is_wanted: impl Fn(&Waiter) -> bool) -> usize {
-        let mut woken = 0;
-        self.0.borrow_mut().retain(|waiter| {
-            let matches = woken < limit && is_wanted(waiter);
-            if matches {
-                woken += 1;
-                waiter.is_woken.set(true);
-                waiter.queue.notify();
-            }
-            !matches
-        });
-        woken
+    pub fn evict_shared_waiters(&self, process: &Process) {
+        wake_matching(&self.shared, usize::MAX, |waiter| waiter.host_pid == process.host_pid);
     }
 
     /// Moves up to `limit` waiters to another futex, and returns their number.
     pub fn requeue(&self, from: FutexKey, to: FutexKey, limit: usize) -> usize {
-        let waiters = self.0.borrow();
-        let moved = waiters.iter().filter(|waiter| waiter.key.get() == from).take(limit);
-        moved.inspect(|waiter| waiter.key.set(to)).count()
+        let moved = take_matching(self.waiters(from), limit, |waiter| waiter.key.get() == from);
+        moved.iter().for_each(|waiter| waiter.key.set(to));
+        self.waiters(to).borrow_mut().extend(moved.iter().cloned());
+        moved.len()
     }
 
     /// Writes the address of each waiter that a private wake in `address_space` can match to
     /// `addresses`. Returns their number, or `None` if they do not fit.
     pub fn list_private_waiters(&self, address_space: u64, addresses: &mut [u64]) -> Option<usize> {
         let mut count = 0;
-        for waiter in self.0.borrow().iter() {
+        for waiter in self.own.borrow().iter() {
             if let FutexKey::Private { address_space: space, address } = waiter.key.get()
                 && space == address_space
             {
@@ -142,8 +143,32 @@ impl Futexes {
     }
 
     pub fn has_waiters(&self, key: FutexKey) -> bool {
-        self.0.borrow().iter().any(|waiter| waiter.key.get() == key)
+        self.waiters(key).borrow().iter().any(|waiter| waiter.key.get() == key)
     }
+}
+
+fn wake_matching(waiters: &Waiters, limit: usize, is_wanted: impl Fn(&Waiter) -> bool) -> usize {
+    let woken = take_matching(waiters, limit, is_wanted);
+    for waiter in &woken {
+        waiter.is_woken.set(true);
+        waiter.queue.notify();
+    }
+    woken.len()
+}
+
+/// Removes the first `limit` waiters that are wanted.
+fn take_matching(
+    waiters: &Waiters,
+    limit: usize,
+    is_wanted: impl Fn(&Waiter) -> bool,
+) -> Vec<Rc<Waiter>> {
+    let mut taken = Vec::new();
+    waiters.borrow_mut().retain(|waiter| {
+        let matches = taken.len() < limit && is_wanted(waiter);
+        taken.extend(matches.then(|| waiter.clone()));
+        !matches
+    });
+    taken
 }
 
 pub struct QueuedWaiter<'a> {
@@ -154,7 +179,8 @@ pub struct QueuedWaiter<'a> {
 impl Drop for QueuedWaiter<'_> {
     fn drop(&mut self) {
         if !self.waiter.is_woken.get() {
-            self.futexes.0.borrow_mut().retain(|other| !Rc::ptr_eq(other, &self.waiter));
+            let waiters = self.futexes.waiters(self.waiter.key.get());
+            waiters.borrow_mut().retain(|other| !Rc::ptr_eq(other, &self.waiter));
         }
     }
 }

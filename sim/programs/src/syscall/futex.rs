@@ -127,7 +127,7 @@ fn deadline(
 }
 
 async fn wait(ctx: &Context, key: FutexKey, bitset: u32, deadline: Option<Deadline>) -> SysResult {
-    let queued = ctx.machine.futexes.enqueue(ctx.process().pid, key, bitset);
+    let queued = ctx.machine.futexes.enqueue(ctx.process(), key, bitset);
     loop {
         let wakeup = ctx.wait([queued.waiter.queue.clone()], deadline).await;
         match wakeup {

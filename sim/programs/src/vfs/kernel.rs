@@ -1,5 +1,5 @@
 //! The kernel's state for open files. Containers that share a volume run on one kernel, so their locks,
-//! mappings, FIFOs, sockets and watches work across them. Any other host has a separate kernel.
+//! mappings, futexes, FIFOs, sockets and watches work across them. Any other host has a separate kernel.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ use super::{DISK_DEVICE, FIRST_FREE_DEVICE};
 use crate::fd::Fifos;
 use crate::machine::Machine;
 use crate::net::SocketFiles;
+use crate::sched::futex::Waiters;
 
 thread_local! {
     /// The kernels that another container can join. Each run has a new thread.
@@ -26,6 +27,8 @@ pub struct Kernel {
     pub(super) disk: Rc<Superblock>,
     pub(super) locks: Rc<LockTable>,
     pub(super) mappings: Rc<Mappings>,
+    /// The threads that wait on a futex in a shared mapping.
+    pub futex_waiters: Rc<Waiters>,
     pub fifos: Fifos,
     pub socket_files: Rc<SocketFiles>,
     /// As in Docker, a named tmpfs is emptied when its last container stops.
@@ -40,6 +43,7 @@ impl Kernel {
             disk: Superblock::new(DISK_DEVICE, disk),
             locks: Rc::default(),
             mappings: Rc::default(),
+            futex_waiters: Rc::default(),
             fifos: Fifos::default(),
             socket_files: Rc::default(),
             named_tmpfs: RefCell::default(),

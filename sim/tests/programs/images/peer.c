@@ -3,9 +3,15 @@
  *   listen ADDRESS        accepts connections for ever; ADDRESS is a path, or HOST:PORT
  *   dial ADDRESS          connects, within 2 s
  *   serve ADDRESS, call ADDRESS  answer requests for ever, and send one without a timeout
- *   store FILE, await FILE  set and wait for the first byte of a shared mapping */
+ *   store FILE, await FILE  set and wait for the first byte of a shared mapping
+ *   post FILE, wait FILE SECONDS  post a semaphore in a shared mapping, and wait for it
+ *   hold FILE SECONDS     makes a robust mutex there, and holds it
+ *   take FILE SECONDS     waits for that mutex, and prints whether its owner died */
+#include <errno.h>
 #include <fcntl.h>
 #include <netdb.h>
+#include <pthread.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +19,7 @@
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
 
 static int check(int result) {
@@ -82,6 +89,30 @@ int main(int argc, char **argv) {
     if (!strcmp(argv[1], "store")) {
         *page = 1;
         return sleep(9999);
+    }
+    struct timespec deadline;
+    clock_gettime(CLOCK_REALTIME, &deadline);
+    deadline.tv_sec += argc > 3 ? atoi(argv[3]) : 0;
+    if (!strcmp(argv[1], "post")) return check(sem_post((sem_t *)page));
+    if (!strcmp(argv[1], "wait")) {
+        check(sem_init((sem_t *)page, 1, 0));
+        return check(sem_timedwait((sem_t *)page, &deadline));
+    }
+    pthread_mutex_t *mutex = (pthread_mutex_t *)page;
+    if (!strcmp(argv[1], "hold")) {
+        pthread_mutexattr_t attributes;
+        pthread_mutexattr_init(&attributes);
+        pthread_mutexattr_setpshared(&attributes, PTHREAD_PROCESS_SHARED);
+        pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
+        pthread_mutex_init(mutex, &attributes);
+        pthread_mutex_lock(mutex);
+        sleep(atoi(argv[3]));
+        return pthread_mutex_unlock(mutex);
+    }
+    if (!strcmp(argv[1], "take")) {
+        int error = pthread_mutex_timedlock(mutex, &deadline);
+        puts(error == EOWNERDEAD ? "the owner died" : error ? strerror(error) : "taken");
+        return error && error != EOWNERDEAD;
     }
     while (!*page) usleep(100000);
 }
