@@ -6,6 +6,7 @@
 //! include other files or read the environment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use crate::settings::{SettingField, Settings, suggest_spelling};
 use crate::text::LineIndex;
@@ -169,11 +170,9 @@ impl TomlDoc {
     /// Returns the sorted names of the keys and tables directly under `path`.
     pub fn children(&self, path: &str) -> Vec<String> {
         let prefix = format!("{path}.");
-        let below = self.items.keys().chain(self.table_locations.keys());
-        let names: BTreeSet<&str> = below
-            .filter_map(|k| k.strip_prefix(&prefix))
-            .filter_map(|rest| rest.split('.').next())
-            .collect();
+        let below =
+            keys_after(&self.items, &prefix).chain(keys_after(&self.table_locations, &prefix));
+        let names: BTreeSet<&str> = below.filter_map(|rest| rest.split('.').next()).collect();
         names.into_iter().map(str::to_string).collect()
     }
 
@@ -190,6 +189,11 @@ impl TomlDoc {
         };
         ancestors.chain([""]).find_map(location).cloned().unwrap_or_default()
     }
+}
+
+/// The keys of `map` that start with `prefix`, without it.
+fn keys_after<'a, T>(map: &'a BTreeMap<String, T>, prefix: &str) -> impl Iterator<Item = &'a str> {
+    map.range(prefix.to_string()..).map_while(move |(key, _)| key.strip_prefix(prefix))
 }
 
 /// Returns the offset at which brackets nest deeper than `NESTING_DEPTH_MAX`, if they do. Ignores
@@ -474,8 +478,7 @@ impl<'a> SettingsReader<'a> {
     /// Accepts every key under `path`, so that none is reported as unknown.
     pub fn accept_below(&mut self, path: &str) {
         let prefix = format!("{path}.");
-        let keys: Vec<String> =
-            self.doc.keys().filter(|k| k.starts_with(&prefix)).map(str::to_string).collect();
+        let keys = keys_after(&self.doc.items, &prefix).map(|rest| format!("{prefix}{rest}"));
         self.consumed_keys.extend(keys);
         self.declare_key("", path);
     }
@@ -489,14 +492,20 @@ impl<'a> SettingsReader<'a> {
             .map(str::to_string)
             .collect();
         let mut reported = BTreeSet::new();
+        // Many unknown keys can lead to a section that has many others below it.
+        let mut valid_by_section = BTreeMap::<String, Rc<[String]>>::new();
         for key in unknown {
+            let mut valid_keys = |section: &str| {
+                let entry = valid_by_section.entry(section.to_string());
+                entry.or_insert_with(|| self.valid_keys(section).into()).clone()
+            };
             let (mut section, mut name) = key.rsplit_once('.').unwrap_or(("", &key));
-            let mut known = self.valid_keys(section);
+            let mut known = valid_keys(section);
             // If the section has no valid keys, the section name itself is misspelt. Report it only
             // once.
             while known.is_empty() && !section.is_empty() {
                 (section, name) = section.rsplit_once('.').unwrap_or(("", section));
-                known = self.valid_keys(section);
+                known = valid_keys(section);
             }
             if !reported.insert((section.to_string(), name.to_string())) {
                 continue;
@@ -523,10 +532,8 @@ impl<'a> SettingsReader<'a> {
     fn valid_keys(&self, section: &str) -> Vec<String> {
         let mut known = self.valid_keys_by_section.get(section).cloned().unwrap_or_default();
         let prefix = if section.is_empty() { String::new() } else { format!("{section}.") };
-        for other in self.valid_keys_by_section.keys().filter(|s| !s.is_empty()) {
-            if let Some(rest) = other.strip_prefix(&prefix) {
-                known.extend(rest.split('.').next().map(str::to_string));
-            }
+        for rest in keys_after(&self.valid_keys_by_section, &prefix).filter(|it| !it.is_empty()) {
+            known.extend(rest.split('.').next().map(str::to_string));
         }
         known.sort();
         known.dedup();

@@ -14,6 +14,12 @@ fn keys_are_flattened_with_locations() {
 }
 
 #[test]
+fn a_column_counts_characters() {
+    let doc = TomlDoc::parse("a.toml", "# é\nt = { a = \"é水\", b = 1 }\n", "").unwrap();
+    assert_eq!(doc.get("t.b").unwrap().place, "a.toml:2:21");
+}
+
+#[test]
 fn syntax_error_has_line_and_column() {
     let problems = TomlDoc::parse("a.toml", "x = 1\ny = = 2\n", "").unwrap_err();
     assert!(problems[0].place.starts_with("a.toml:2:"), "{}", problems[0]);

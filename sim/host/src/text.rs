@@ -12,8 +12,9 @@ use std::path::Path;
 
 use crate::problem::Problem;
 
-/// The maximum size of an input file, in bytes of UTF-8.
-pub const FILE_MAX: usize = 1 << 20;
+/// The maximum size of an input file, in bytes of UTF-8. A plan takes about 100 bytes for each file
+/// that is unsynced at a power loss, so it can have two million of them.
+pub const FILE_MAX: usize = 256 << 20;
 
 /// The number of bytes of UTF-16 that are decoded at a time. Must be even.
 const UTF16_CHUNK_BYTES: u64 = 64 << 10;
@@ -92,18 +93,23 @@ pub(crate) struct LineIndex<'a> {
     text: &'a str,
     /// The byte offset at which each line starts.
     line_starts: Vec<usize>,
+    /// The offsets of the bytes that do not start a character. Counting the characters before each
+    /// value would be quadratic in a long line.
+    continuation_bytes: Vec<usize>,
 }
 
 impl<'a> LineIndex<'a> {
     pub(crate) fn new(file_name: &'a str, text: &'a str) -> LineIndex<'a> {
         let lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1));
-        LineIndex { file_name, text, line_starts: lines.collect() }
+        let continuation_bytes = (0..text.len()).filter(|at| !text.is_char_boundary(*at)).collect();
+        LineIndex { file_name, text, line_starts: lines.collect(), continuation_bytes }
     }
 
     pub(crate) fn format_location(&self, at: usize) -> String {
         let at = self.text.floor_char_boundary(at);
         let line = self.line_starts.partition_point(|begin| *begin <= at);
-        let column = self.text[self.line_starts[line - 1]..at].chars().count() + 1;
+        let chars_before = |at: usize| at - self.continuation_bytes.partition_point(|it| *it < at);
+        let column = chars_before(at) - chars_before(self.line_starts[line - 1]) + 1;
         format!("{}:{line}:{column}", self.file_name)
     }
 }
@@ -241,8 +247,8 @@ mod tests {
             read_error_for(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
         );
         assert!(read_error_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
-        assert!(read_error_for(&vec![b'#'; FILE_MAX + 1]).contains("the limit is 1048576 bytes"));
-        assert_eq!(read_via_temp_file(&vec![b'#'; FILE_MAX]).map(|text| text.len()), Ok(FILE_MAX));
+        assert!(matches!(read_text_file(Path::new("/dev/zero")), Err(ReadError::Data(why)) if
+            why.text == "too large; the limit is 268435456 bytes"));
         assert!(matches!(read_text_file(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
             why.starts_with("/nowhere/x.toml: ")));
     }

@@ -194,12 +194,10 @@ const INVALID_EDITS: &[InvalidEdit] = &[
 fn malformed_files() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let deep = format!("x = {}{}\n", "[".repeat(100_000), "]".repeat(100_000));
     let tables = format!("{VALID_SCENARIO}[{}x]\ny = 1\n", "a.".repeat(20_000));
-    let large = format!("{VALID_SCENARIO}#{}\n", "x".repeat(1 << 20));
     vec![
         ("empty", Vec::new(), "a scenario needs `title`"),
         ("deep", deep.into_bytes(), "deep.toml:1:37: nested deeper than 32"),
         ("deep_keys", tables.into_bytes(), "deep_keys.toml:"),
-        ("large", large.into_bytes(), "the limit is 1048576 bytes"),
         ("latin1", b"title = \"\xe9t\xe9\"\n".to_vec(), "latin1.toml:1:10: not UTF-8 after byte 9"),
         ("zeros", vec![0; 100], "zeros.toml:1:1: found a NUL byte"),
     ]
@@ -275,6 +273,8 @@ fn errors_for_broken_files_are_golden() {
         fs::write(dir.join(&file), bytes).unwrap();
         log.expect_error(&dir, name, &["run", &file], 65, &[&file, phrases]);
     }
+    std::os::unix::fs::symlink("/dev/zero", dir.join("large.toml")).unwrap();
+    log.expect_error(&dir, "large", &["run", "large.toml"], 65, &["the limit is 268435456 bytes"]);
     fs::create_dir(dir.join("folder.toml")).unwrap();
     for name in ["missing.toml", "folder.toml"] {
         log.expect_error(&dir, name, &["run", name], 74, &[name]);

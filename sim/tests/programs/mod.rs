@@ -14,6 +14,7 @@ mod engine;
 mod faulted_host;
 mod files;
 mod images;
+mod large_plans;
 mod listed;
 mod project;
 mod real_machine;

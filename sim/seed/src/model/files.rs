@@ -190,18 +190,23 @@ pub(crate) fn survivors(files: &FileSystem, loss: &Loss) -> Vec<Survivor> {
 /// The inverse of [`survivors`], as far as the oldest operations are those that survive. A file that
 /// is not in the record loses all that is pending.
 pub(crate) fn recorded_loss(files: &FileSystem, record: &[Survivor]) -> Loss {
-    if files.model().is_strict() {
-        let kept =
-            |name: &str| record.iter().rfind(|it| it.path == name).map_or(0, |it| it.kept_bytes);
+    let is_strict = files.model().is_strict();
+    let mut by_name = BTreeMap::new();
+    for Survivor { path, kept_bytes, .. } in record {
+        // If two files have had a name, the one that counts is the last or the first.
+        if is_strict {
+            by_name.insert(path.as_str(), *kept_bytes);
+            continue;
+        }
+        // Older plans have a file's permissions after a semicolon.
+        for name in path.rsplit_once(';').map(|it| it.0).into_iter().chain([path.as_str()]) {
+            by_name.entry(name).or_insert(*kept_bytes);
+        }
+    }
+    let kept = |name: &str| by_name.get(name).copied().unwrap_or(0);
+    if is_strict {
         return persistence(files).loss_keeping_prefixes(|name, _| kept(name));
     }
-    let kept = |name: &str| {
-        // Older plans have a file's permissions after a semicolon.
-        let is_same = |it: &&Survivor| {
-            it.path == name || it.path.rsplit_once(';').is_some_and(|it| it.0 == name)
-        };
-        record.iter().find(is_same).map_or(0, |survivor| survivor.kept_bytes)
-    };
     let mut summary = persistence(files).summarise(&Loss::default());
     summary.names.kept = kept("");
     for (inode, share) in &mut summary.files {

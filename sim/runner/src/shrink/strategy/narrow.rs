@@ -126,11 +126,14 @@ impl ShrinkState<'_> {
             if flat.is_empty() {
                 return false;
             }
-            // First try removing all entries, then each one in turn.
+            // First try removing all entries, then each part in turn. Every candidate is a copy of
+            // the list, so a long one has several entries in a part.
+            const PARTS_MAX: usize = 32;
+            let part_len = flat.len().div_ceil(PARTS_MAX);
             let omit = |gone: Option<usize>| {
                 let mut left: Vec<(String, Vec<_>)> = Vec::new();
                 for (n, (host, s)) in flat.iter().enumerate() {
-                    if gone.is_none_or(|gone| gone == n) {
+                    if gone.is_none_or(|gone| gone == n / part_len) {
                         continue;
                     }
                     match left.last_mut() {
@@ -140,7 +143,7 @@ impl ShrinkState<'_> {
                 }
                 left
             };
-            let all = std::iter::once(None).chain((0..flat.len()).map(Some));
+            let all = std::iter::once(None).chain((0..flat.len().div_ceil(part_len)).map(Some));
             let lists: Vec<_> = all.map(omit).collect();
             work.try_fault_values(i, |_| lists.clone(), |fault, list| fault.survivors = list)
         })
