@@ -34,7 +34,7 @@ pub enum PendingWrite {
 
 fn verb_of(change: &Change) -> Option<&'static str> {
     Some(match change {
-        Change::Write(_) | Change::SetAttributes(_) | Change::CloseTruncated => return None,
+        Change::Write(_) | Change::SetAttributes(_) | Change::StartWriteback { .. } => return None,
         Change::Resize { from, to } if to > from => "extend",
         Change::Resize { .. } => "truncate",
         Change::Allocate(_) | Change::PunchHole(_) => "fallocate",

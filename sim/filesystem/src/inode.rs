@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::contents::{Contents, PAGE_BYTES};
 
@@ -258,6 +259,19 @@ impl Inode {
             Body::Symlink(target) => target.len() as u64,
             Body::Fifo | Body::Socket => 0,
         }
+    }
+
+    /// Hashes the type, the owner, the permissions, the contents, and an mtime that a program has set.
+    pub(crate) fn hash_into(&self, hasher: &mut Xxh3) {
+        let Attributes { permissions, uid, gid, modified, is_mtime_explicit, .. } = self.attributes;
+        let modified = if is_mtime_explicit { modified } else { Timestamp::default() };
+        for field in [self.file_type() as u32, permissions, uid, gid, modified.nanos] {
+            hasher.update(&field.to_le_bytes());
+        }
+        hasher.update(&modified.seconds.to_le_bytes());
+        hasher.update(&self.contents().map_or(0, Contents::hash).to_le_bytes());
+        hasher.update(self.link_target().unwrap_or_default().as_encoded_bytes());
+        hasher.update(&[0]);
     }
 
     pub(crate) fn stored_bytes(&self) -> u64 {

@@ -79,6 +79,9 @@ impl Persistence {
             if let Some(write) = operation.as_write() {
                 let lost = lost_bytes.entry(operation.inode).or_default();
                 remains = tear(self.model, write, remains, lost);
+                if let Some(remains) = &mut remains {
+                    remains.size = remains.size.filter(|_| self.size_can_lead(operation, true));
+                }
             }
             if let Some(remains) = remains {
                 incomplete_groups.extend(groups_of(operation, &self.durable));
@@ -124,16 +127,13 @@ fn tear(
     let written = write.ranges();
     let span = write.span();
     let unit = model.tear_bytes(write.kind);
-    let Remains { kept, mut size } = remains.unwrap_or_else(|| Remains::of(written.iter()));
+    let Remains { kept, size } = remains.unwrap_or_else(|| Remains::of(written.iter()));
     let earlier = if write.kind == WriteKind::Overwrite { &lost.inside_file } else { &lost.all };
     // A unit reaches the disk with all of this write and of the earlier ones, or with none of it.
     let mut missing_units: RangeSet =
         earlier.within(round_out(&span, unit)).map(|part| round_out(&part, unit)).collect();
     for range in written.iter() {
         missing_units.extend(kept.gaps(range).iter().map(|part| round_out(&part, unit)));
-    }
-    if write.kind != WriteKind::Append || model.keeps_a_prefix(write.kind) {
-        size = None;
     }
     if model.keeps_a_prefix(write.kind) {
         let first_missing = missing_units.iter().next();

@@ -58,9 +58,12 @@ pub(crate) enum Change {
     Allocate(Range<u64>),
     PunchHole(Range<u64>),
     SetAttributes(Attributes),
-    /// The close of a file that was truncated to 0. It changes nothing, but ext4 writes the data
-    /// before the journal commit that follows.
-    CloseTruncated,
+    /// ext4 starts to write a file's data, and journals its size without waiting for that data.
+    StartWriteback {
+        size: u64,
+        /// The syscall that has caused it.
+        syscall: &'static str,
+    },
     /// The first name of a new inode.
     Create(Dentry),
     Link(Dentry),

@@ -89,7 +89,7 @@ pub(crate) fn groups_of(operation: &Operation, tree: &Tree) -> Vec<Group> {
             groups.extend(operation.discarded_range().map(|_| Group::Discards(inode)));
         }
         Change::SetAttributes(_) => groups.push(Group::Attributes(inode)),
-        Change::CloseTruncated => {}
+        Change::StartWriteback { .. } => groups.push(Group::Layout(inode)),
         _ => {
             groups.push(Group::NamesOf(inode));
             groups.extend(operation.displaced_inode().map(Group::NamesOf));
@@ -162,8 +162,7 @@ impl PersistenceModel {
         }
     }
 
-    /// Whether only the start of a torn write can persist. A file then grows only by data that has
-    /// persisted.
+    /// Whether only the start of a torn write can persist.
     pub(crate) fn keeps_a_prefix(self, kind: WriteKind) -> bool {
         self.is_strict() || (kind == WriteKind::Append && self != PersistenceModel::Posix)
     }
@@ -181,21 +180,16 @@ impl PersistenceModel {
             return required;
         }
         let inode = operation.inode;
-        let is_ext4 = self == PersistenceModel::Ext4;
-        match &operation.change {
-            Change::Write(write) => match write.kind {
-                WriteKind::Overwrite => return vec![Group::Discards(inode)],
-                WriteKind::Fill => required.push(Group::Layout(inode)),
-                WriteKind::Append => required.extend([Group::Layout(inode), Group::Appends(inode)]),
-            },
-            // The mount option `auto_da_alloc`.
-            Change::Rename { replaced: Some(_), .. } | Change::CloseTruncated if is_ext4 => {
-                required.push(Group::Data(inode));
+        match operation.as_write().map(|write| write.kind) {
+            Some(WriteKind::Overwrite) => return vec![Group::Discards(inode)],
+            Some(WriteKind::Fill) => required.push(Group::Layout(inode)),
+            Some(WriteKind::Append) => {
+                required.extend([Group::Layout(inode), Group::Appends(inode)])
             }
-            _ => {}
+            None => {}
         }
         // One journal orders all metadata, including the size and the blocks that a write adds.
-        required.extend(is_ext4.then_some(Group::Metadata));
+        required.extend((self == PersistenceModel::Ext4).then_some(Group::Metadata));
         required
     }
 }
@@ -208,9 +202,10 @@ fn consistency_requirements(operation: &Operation, tree: &Tree) -> Vec<Group> {
     required.extend((!required.is_empty()).then_some(Group::PrefixRenames));
     required.extend(moves_directory(operation, tree).then_some(Group::DirectoryMoves));
     match operation.change {
-        Change::Resize { .. } | Change::Allocate(_) | Change::PunchHole(_) => {
-            required.push(Group::Layout(inode));
-        }
+        Change::Resize { .. }
+        | Change::Allocate(_)
+        | Change::PunchHole(_)
+        | Change::StartWriteback { .. } => required.push(Group::Layout(inode)),
         Change::SetAttributes(_) => required.push(Group::Attributes(inode)),
         // A directory is removed only when it is empty.
         Change::Unlink(_) => required.push(Group::EntriesIn(inode)),

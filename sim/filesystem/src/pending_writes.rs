@@ -24,6 +24,7 @@ struct FileWrites {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingWrites {
     by_file: BTreeMap<InodeNumber, FileWrites>,
+    count: usize,
     bytes: u64,
 }
 
@@ -33,7 +34,7 @@ fn write_of(operation: &Operation) -> &Write {
 
 impl PendingWrites {
     pub fn len(&self) -> usize {
-        self.by_file.values().map(|file| file.operations.len()).sum()
+        self.count
     }
 
     pub fn bytes(&self) -> u64 {
@@ -84,6 +85,7 @@ impl PendingWrites {
     }
 
     pub fn push(&mut self, operation: Operation) {
+        self.count += 1;
         self.bytes += write_of(&operation).len();
         let file = self.by_file.entry(operation.inode).or_default();
         let last_end = file.operations.back().map_or(0, |last| write_of(last).span().end);
@@ -101,6 +103,7 @@ impl PendingWrites {
     ) {
         let Some(file) = self.by_file.get_mut(&inode) else { return };
         while let Some(operation) = file.operations.pop_front_if(|operation| operation.id < end) {
+            self.count -= 1;
             self.bytes -= write_of(&operation).len();
             if !(model_bug!("fsync_skips_last_write") && file.operations.is_empty()) {
                 consume(operation);
@@ -143,6 +146,7 @@ impl PendingWrites {
             let is_left = !write.data.is_empty();
             let change = Change::Write(Write { kind: write.kind, data: inside });
             taken.push(Operation { change, ..*operation });
+            self.count -= usize::from(!is_left);
             is_left
         });
         if file.operations.is_empty() {

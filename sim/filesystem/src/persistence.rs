@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::contents::PAGE_BYTES;
-use crate::inode::{Dentry, InodeNumber};
+use crate::inode::{Dentry, Inode, InodeNumber};
 use crate::operation::{Change, Operation, OperationId, WriteKind};
 use crate::ordering::{Group, PersistenceModel};
 use crate::pending_metadata::PendingMetadata;
@@ -90,6 +90,11 @@ pub struct Persistence {
     pub(crate) metadata: PendingMetadata,
     /// The inodes that programs can no longer reach, but that a power loss might bring back.
     deleted: BTreeSet<InodeNumber>,
+    /// The newest [`Change::StartWriteback`] of each file. The periodic commit makes the data
+    /// before it durable. One that a sync forces may come before the I/O has completed.
+    in_writeback: BTreeMap<InodeNumber, OperationId>,
+    /// The first operation that no sync has followed.
+    pub(crate) last_sync_end: OperationId,
 }
 
 impl Persistence {
@@ -101,6 +106,8 @@ impl Persistence {
             writes: PendingWrites::default(),
             metadata: PendingMetadata::default(),
             deleted,
+            in_writeback: BTreeMap::new(),
+            last_sync_end: 0,
         }
     }
 
@@ -111,7 +118,7 @@ impl Persistence {
 
     /// Whether a journal commit would make anything durable.
     pub fn has_pending_metadata(&self) -> bool {
-        !self.metadata.is_empty()
+        !self.metadata.is_empty() || !self.in_writeback.is_empty()
     }
 
     /// The files that have pending writes.
@@ -149,7 +156,31 @@ impl Persistence {
         all
     }
 
+    /// Whether the size that an append sets can persist without its data, which leaves zeros.
+    /// `meets_commit` says whether the journal is committed while the append is pending.
+    ///
+    /// ext4 journals the size immediately if it is in a block that the file has on the disk. Source:
+    /// `ext4_da_should_update_i_disksize` in fs/ext4/inode.c.
+    pub(crate) fn size_can_lead(&self, operation: &Operation, meets_commit: bool) -> bool {
+        let append = operation.as_write().filter(|write| write.kind == WriteKind::Append);
+        let Some(end) = append.map(|write| write.span().end) else { return false };
+        let has_block = || {
+            let contents = self.durable.get(operation.inode).and_then(Inode::contents);
+            let mut resizes =
+                self.metadata.members(&Group::Discards(operation.inode), 0..operation.id);
+            contents.is_some_and(|it| it.written().covers(end - 1..end)) && resizes.next().is_none()
+        };
+        match self.model {
+            PersistenceModel::Posix => true,
+            PersistenceModel::Ext4 => meets_commit && has_block(),
+            PersistenceModel::Strict | PersistenceModel::Btrfs => false,
+        }
+    }
+
     pub(crate) fn push(&mut self, operation: Operation) {
+        if let Change::StartWriteback { .. } = operation.change {
+            self.in_writeback.insert(operation.inode, operation.id);
+        }
         if operation.as_write().is_some() {
             self.writes.push(operation);
         } else {
@@ -159,6 +190,8 @@ impl Persistence {
 
     /// Makes durable what `request` covers, and what that requires.
     pub(crate) fn sync(&mut self, request: &SyncRequest) {
+        self.last_sync_end = self.last_sync_end.max(request.end);
+        let written_back = self.finish_writeback(request);
         // The fsync of a log, which is by far the most frequent case.
         if let SyncScope::Data { inode, range: Range { start: 0, end: u64::MAX }, .. } =
             request.scope
@@ -178,12 +211,25 @@ impl Persistence {
         if request.scope == SyncScope::Everything {
             files = self.dirty_files().into_iter().map(|inode| (inode, request.end)).collect();
         }
-        for (inode, end) in files {
+        for (inode, end) in files.into_iter().chain(written_back) {
             batch.extend(self.writes.take(inode, 0..u64::MAX, end));
         }
         batch.sort_by_key(|operation| operation.id);
         batch.into_iter().for_each(|operation| self.make_durable(operation));
         affected.into_iter().for_each(|inode| self.purge_if_unreachable(inode));
+    }
+
+    /// Removes the files whose write-back `request` completes from `in_writeback`, and returns them.
+    fn finish_writeback(&mut self, request: &SyncRequest) -> Vec<(InodeNumber, OperationId)> {
+        let files = match request.scope {
+            _ if self.in_writeback.is_empty() => return Vec::new(),
+            SyncScope::Metadata | SyncScope::Everything => 0..=InodeNumber::MAX,
+            SyncScope::Data { inode, range: Range { start: 0, end: u64::MAX }, .. } => {
+                inode..=inode
+            }
+            SyncScope::Data { .. } | SyncScope::Directory(_) => return Vec::new(),
+        };
+        self.in_writeback.extract_if(files, |_, started| *started < request.end).collect()
     }
 
     /// Removes the metadata operations that `request` covers, and returns them. Also returns the
@@ -346,6 +392,7 @@ impl Persistence {
         if !is_needed && self.deleted.remove(&inode) {
             self.durable.delete(inode);
             self.writes.forget(inode);
+            self.in_writeback.remove(&inode);
         }
     }
 }

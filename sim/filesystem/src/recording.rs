@@ -38,7 +38,7 @@ impl Label {
                 let mode = format!("{:04o}", new.permissions);
                 if is_chmod { ("chmod", Some(mode)) } else { ("utimensat", None) }
             }
-            Change::CloseTruncated => ("close", None),
+            Change::StartWriteback { syscall, .. } => (*syscall, None),
             Change::Create(_) if file_type == FileType::Directory => ("mkdir", None),
             Change::Create(_) if file_type == FileType::Symlink => ("symlink", None),
             Change::Create(_) => ("create", None),
@@ -142,7 +142,8 @@ impl Recording {
 
     /// The number of file system operations.
     pub fn operation_count(&self) -> usize {
-        self.operations().filter(|(_, it, _)| !matches!(it.change, Change::CloseTruncated)).count()
+        let changes = self.operations().map(|(_, operation, _)| &operation.change);
+        changes.filter(|change| !matches!(change, Change::StartWriteback { .. })).count()
     }
 
     /// The paths in the operations.

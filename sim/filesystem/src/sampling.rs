@@ -68,7 +68,9 @@ impl Persistence {
             .is_some_and(|it| it.kind == WriteKind::Append);
         if pick(100) < if ends_in_append { 70 } else { 35 } {
             let all = pending.iter().enumerate().rev();
-            let tears = all.map(|(index, operation)| (index, tears_of(operation, self.model)));
+            let tears = all.map(|(index, operation)| {
+                (index, tears_of(operation, self, self.has_met_commit(operation)))
+            });
             let tearable: Vec<_> =
                 tears.filter(|(_, tears)| !tears.is_empty()).take(TEARABLE_WRITES_MAX).collect();
             if !tearable.is_empty() {
@@ -149,8 +151,14 @@ impl Persistence {
                 Remains::of(units.filter(|_| rng.below(2) == 0))
             }
         };
-        remains.size = (rng.below(2) == 0).then_some(span.end);
+        let size_can_lead = self.size_can_lead(operation, self.has_met_commit(operation));
+        remains.size = (rng.below(2) == 0 && size_can_lead).then_some(span.end);
         remains
+    }
+
+    /// Whether a sync or a periodic commit has followed the pending `operation`.
+    fn has_met_commit(&self, operation: &Operation) -> bool {
+        operation.id < self.last_sync_end
     }
 
     /// The loss that keeps the first `kept` directory operations, and otherwise is `loss`.

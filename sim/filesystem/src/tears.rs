@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use crate::contents::PAGE_BYTES;
 use crate::loss::{Loss, Remains};
-use crate::operation::{Operation, Write, WriteKind};
-use crate::ordering::PersistenceModel;
+use crate::operation::{Operation, Write};
+use crate::persistence::Persistence;
 use crate::ranges::round_out;
 
 /// The most boundaries at which one write is torn.
@@ -20,7 +20,13 @@ pub(crate) fn units_of(write: &Write, unit: u64) -> impl Iterator<Item = Range<u
 
 /// The ways in which `operation`, if it is a write, is torn: near both ends and at page
 /// boundaries in between, keeping the part before or the part after, or losing the part between two.
-pub(crate) fn tears_of(operation: &Operation, model: PersistenceModel) -> Vec<Loss> {
+/// See [`Persistence::size_can_lead`] for `meets_commit`.
+pub(crate) fn tears_of(
+    operation: &Operation,
+    persistence: &Persistence,
+    meets_commit: bool,
+) -> Vec<Loss> {
+    let model = persistence.model;
     let Some(write) = operation.as_write() else { return Vec::new() };
     let span = write.span();
     let mut cuts: Vec<u64> =
@@ -33,7 +39,7 @@ pub(crate) fn tears_of(operation: &Operation, model: PersistenceModel) -> Vec<Lo
         let spread = |index| cuts[index * (cuts.len() - 1) / (TEARS_PER_WRITE_MAX - 1)];
         cuts = (0..TEARS_PER_WRITE_MAX).map(spread).collect();
     }
-    let is_append = write.kind == WriteKind::Append;
+    let size_can_lead = persistence.size_can_lead(operation, meets_commit);
     let persists_in_any_order = !model.keeps_a_prefix(write.kind);
     let mut all = Vec::new();
     for &cut in &cuts {
@@ -41,7 +47,7 @@ pub(crate) fn tears_of(operation: &Operation, model: PersistenceModel) -> Vec<Lo
         if persists_in_any_order {
             all.push(Remains::of(std::iter::once(cut..span.end)));
         }
-        if is_append && persists_in_any_order {
+        if size_can_lead {
             all.push(Remains {
                 size: Some(span.end),
                 ..Remains::of(std::iter::once(span.start..cut))
@@ -51,7 +57,7 @@ pub(crate) fn tears_of(operation: &Operation, model: PersistenceModel) -> Vec<Lo
     for pair in cuts.windows(2).filter(|_| persists_in_any_order) {
         all.push(Remains::of([span.start..pair[0], pair[1]..span.end]));
     }
-    if is_append && persists_in_any_order {
+    if size_can_lead {
         all.push(Remains { size: Some(span.end), ..Remains::default() });
     }
     all.into_iter().map(|remains| Loss([(operation.id, remains)].into())).collect()

@@ -215,7 +215,7 @@ impl Tree {
         self.inodes.iter().map(|(number, inode)| (*number, inode.as_ref()))
     }
 
-    /// A hash of the paths, types, permissions, contents, and the mtimes that programs have set.
+    /// A hash of the paths, types, owners, permissions, contents, and the mtimes that programs have set.
     pub fn fingerprint(&self) -> u128 {
         let mut hasher = Xxh3::new();
         let mut stack = vec![(0_u32, OsStr::new(""), ROOT)];
@@ -224,15 +224,8 @@ impl Tree {
             stack.extend(inode.entries().map(|(name, child)| (depth + 1, name, child)));
             hasher.update(&depth.to_le_bytes());
             hasher.update(name.as_encoded_bytes());
-            hasher.update(&[0, inode.file_type() as u8]);
-            let Attributes { permissions, modified, is_mtime_explicit, .. } = inode.attributes;
-            let modified = if is_mtime_explicit { modified } else { Timestamp::default() };
-            hasher.update(&permissions.to_le_bytes());
-            hasher.update(&modified.seconds.to_le_bytes());
-            hasher.update(&modified.nanos.to_le_bytes());
-            hasher.update(&inode.contents().map_or(0, |contents| contents.hash()).to_le_bytes());
-            hasher.update(inode.link_target().unwrap_or_default().as_encoded_bytes());
             hasher.update(&[0]);
+            inode.hash_into(&mut hasher);
         }
         hasher.digest128()
     }
@@ -414,7 +407,12 @@ fn apply_to_inode(inode: &mut Inode, operation: &Operation) {
             inode.attributes = Attributes { modified, is_mtime_explicit, ..*attributes };
             return stamp(inode, operation, false);
         }
-        (Change::CloseTruncated, _) => return,
+        (Change::StartWriteback { size, .. }, Body::Regular(contents)) => {
+            if *size > contents.size() {
+                contents.resize(*size);
+            }
+            return;
+        }
         // A change of names. It must not keep an earlier write from setting the times.
         _ => return inode.changed = operation.time,
     }

@@ -8,7 +8,6 @@
 //! Not supported: feedback from code coverage, which was slower than fresh seeds, and snapshots of
 //! processes. The start of a run is replayed instead.
 
-mod even_sample;
 mod memory;
 mod planner;
 pub(crate) mod schedule;
@@ -16,8 +15,6 @@ mod tally;
 mod weights;
 
 pub use crate::aimed_run::{AIM_KEY, AimedRun};
-#[cfg(feature = "full")]
-pub(crate) use even_sample::sample_evenly;
 pub use memory::SiteMemory;
 pub use planner::Planner;
 pub use tally::{SearchTally, SiteTotals};

@@ -53,7 +53,7 @@ fn under<'a>(model: &'a str, arguments: &[&'a str]) -> Vec<&'a str> {
 #[test]
 fn the_example_fails_as_the_manual_shows() {
     let directory = build_example("crash_example", &[]);
-    let (code, report) = crash(&directory, &under("posix", &SAVE));
+    let (code, report) = crash(&directory, &SAVE);
     let without_timing = |text: &str| -> Vec<String> {
         let cut = |line: &str| line.split(" states in ").next().unwrap().to_string();
         text.lines().map(cut).collect()
@@ -65,7 +65,6 @@ fn the_example_fails_as_the_manual_shows() {
     );
     assert_eq!(code, 1);
     assert_eq!(fs::read_to_string(directory.join("db")).unwrap(), "old");
-    assert_eq!(crash(&directory, &SAVE).0, 0, "ext4 writes the data before the rename");
 }
 
 #[test]
@@ -73,7 +72,7 @@ fn the_fixed_example_passes_under_every_model() {
     let directory = build_example("crash_fixed", &["-DFIXED"]);
     for model in ["ext4", "btrfs", "posix"] {
         let result = crash_json(&directory, &under(model, &SAVE));
-        assert!(result["verdict"] == "pass" && result["states"].as_u64() > Some(3), "{result}");
+        assert!(result["verdict"] == "pass" && result["states"] == 3, "{result}");
     }
 }
 
@@ -89,6 +88,21 @@ fn an_exported_state_fails_the_check_natively() {
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b"db has \"\"\n"[..]));
     let (code, report) = crash(&directory, &under("btrfs", &arguments));
     assert!(code == 64 && report.contains("is not empty"), "{report}");
+}
+
+#[test]
+fn an_export_with_many_files_is_whole() {
+    let directory = directory_with_db("crash_many_files");
+    (0..2000).for_each(|it| fs::write(directory.join(format!("f{it}")), format!("{it}")).unwrap());
+    let export = scratch_dir("crash_many_exported");
+    let arguments = ["--check", "test -s db", "--", "sh", "-c", "echo new > db"];
+    let exporting = [&["--export", export.to_str().unwrap()], &arguments[..]].concat();
+    assert_eq!(crash(&directory, &exporting).0, 1);
+    let data = export.join("1/data");
+    let read = |number| fs::read_to_string(data.join(format!("f{number}"))).unwrap();
+    assert!((0..2000).all(|number| read(number) == format!("{number}")));
+    let (code, report) = crash(&data, &arguments);
+    assert!(code == 64 && report.contains("before the command has changed"), "{report}");
 }
 
 #[test]
@@ -171,6 +185,66 @@ fn deletions_timestamps_and_background_processes_are_not_overlooked() {
         let check = format!("[ -z \"$WAVETANK_EXIT_CODE\" ] || {promise}");
         let (code, report) = crash(&directory, &["--check", &check, "--", "sh", "-c", command]);
         assert!(code == expected_code && report.contains(expected_text), "{command}: {report}");
+    }
+}
+
+#[test]
+fn the_classic_mistakes_fail_under_the_default_model() {
+    let directory = directory_with_db("crash_classic");
+    let noise = "for n in $(seq 300); do printf x >> log; done";
+    let cases = [
+        ("printf new > t; mv t db", 1, "`rename(t, db)` persisted but `write(t, 0..3)`"),
+        ("printf new > t; mv t db; sync db .", 1, "an fsync of `t` before the rename"),
+        ("printf new > t; sync t; rm db; mv t db", 1, "after `unlink(db)` and before `rename"),
+        ("printf new >> db", 1, "only the new size, and not the data, of `write(db, 3..6)`"),
+        ("printf new >> db; sync db", 0, "PASS"),
+        ("printf new > t; sync t; mv t db", 0, "PASS"),
+    ];
+    for (save, expected_code, expected_text) in cases {
+        let command = format!("{noise}; sync log; {save}");
+        let check = "grep -qx -e old -e new -e oldnew db && test $(tr -cd '\\0' < db | wc -c) = 0";
+        let (code, report) =
+            crash(&directory, &["--limit", "100", "--check", check, "--", "sh", "-c", &command]);
+        let report = report.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(code == expected_code && report.contains(expected_text), "{save}: {report}");
+    }
+}
+
+#[test]
+fn the_check_runs_once_for_states_that_differ_only_in_what_it_does_not_read() {
+    let directory = directory_with_db("crash_unread");
+    let command = "for n in $(seq 30); do echo $n >> log; done; printf new > t; sync t; mv t db";
+    let result = crash_json(&directory, &["--check", "test -s db", "--", "sh", "-c", command]);
+    // The old text, and then both texts after the exit and before it.
+    assert!(result["verdict"] == "pass" && result["states"] == 4, "{result}");
+    assert!(result["tried"].as_u64() > Some(500), "{result}");
+}
+
+/// Each check fails only in a state between the first and the last, which it tells from them in another way.
+#[test]
+fn every_way_of_reading_tells_states_apart() {
+    let directory = directory_with_db("crash_reads");
+    fs::create_dir(directory.join("d")).unwrap();
+    fs::write(directory.join("d/f"), "old").unwrap();
+    fs::create_dir(directory.join("empty")).unwrap();
+    let passing_file = ": > empty/x; rm empty/x";
+    let cases = [
+        ("test ! -e empty/x", passing_file),
+        ("test \"$(echo empty/*)\" = 'empty/*'", passing_file),
+        ("rmdir empty", passing_file),
+        ("mv -T d empty", passing_file),
+        ("test -w d/f", "chmod 400 d/f; chmod 600 d/f"),
+        ("test $(stat -c %h d/f) = 1", "ln d/f g; rm g"),
+        ("test $(stat -c %h empty) = 2", "mkdir empty/x; rmdir empty/x"),
+        ("test $(($(stat -f -c '%b - %f' .))) -lt 1000", "head -c 9000000 /dev/zero > x; rm x"),
+        ("mv d e && test -s e/f", "mv d/f g; mv g d/f"),
+        ("test ! -e flag || grep -q old d/f", ": > flag; echo new > d/f; rm flag"),
+        ("! grep -q begun $WAVETANK_STDOUT || test -e x", "echo begun; : > x"),
+    ];
+    for (check, command) in cases {
+        let (code, report) =
+            crash(&directory, &["--limit", "200", "--check", check, "--", "sh", "-c", command]);
+        assert_eq!(code, 1, "{check}: {report}");
     }
 }
 

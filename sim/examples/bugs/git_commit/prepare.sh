@@ -1,5 +1,5 @@
 #!/bin/sh
-# Creates a repository with one commit and an uncommitted change.
+# Creates a repository with one commit and a staged change.
 set -e
 git init --quiet repo
 cd repo
@@ -10,3 +10,4 @@ echo old > notes.txt
 git add notes.txt
 git commit --quiet --message old
 echo new > notes.txt
+git add notes.txt

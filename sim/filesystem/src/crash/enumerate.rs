@@ -1,18 +1,27 @@
 //! Enumerates the crash states of a recording. After each operation and each output, the candidates
-//! are: nothing lost; everything pending lost; one pending operation lost, with those that require
-//! it; and, after a write, that write torn.
+//! are: nothing lost; one pending operation lost, with those that require it; after a write, that
+//! write torn; and everything pending lost.
+//!
+//! If there are too many, those four classes get equal shares of the sample. Within a class the steps
+//! share by their [keys](step_keys), and so do the operations that can be lost at a step.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use host::Rng;
 
-use super::state::{CrashState, StateKey};
+use super::shares::share_evenly;
+use super::state::CrashState;
+use crate::inode::Timestamp;
 use crate::loss::Loss;
-use crate::operation::Change;
-use crate::ordering::{CrashModel, PersistenceModel};
-use crate::persistence::Persistence;
+use crate::operation::{OperationId, WriteKind};
+use crate::ordering::CrashModel;
+use crate::persistence::{Persistence, SyncScope};
 use crate::recording::{CrashPoint, Recording, Step};
 use crate::tears::tears_of;
+use crate::tree::Tree;
+
+/// How much of an output tells it from other outputs.
+const OUTPUT_KEY_BYTES: usize = 32;
 
 /// A power loss that the crash model allows.
 #[derive(Clone, Debug)]
@@ -22,58 +31,70 @@ pub struct Candidate {
     pub(crate) loss: Loss,
 }
 
-/// Candidates are sampled from two classes, so that the larger does not crowd out the other.
-#[derive(Clone, Copy)]
-enum Class {
-    /// A few for each step.
-    Basic,
-    /// One for each pending operation at each step.
-    Omission,
-}
+/// A number of candidates for each class, in the order in which they are tried. The simplest comes
+/// first, so that it stands for the equal ones.
+type ByClass = [u64; 4];
 
-/// The distinct crash states of a recording, in order of time.
+/// The crash states of a recording, in order of time. Many of them are equal.
 pub struct CrashStates<'a> {
     recording: &'a Recording,
     persistence: Persistence,
     point: CrashPoint,
-    /// By class: the indices of the candidates to try, and the index of the first one after `point`.
-    chosen: [(BTreeSet<u64>, u64); 2],
+    /// The output up to `point`, without files.
+    output: CrashState,
+    /// By step: how many of its candidates are tried.
+    shares: Vec<ByClass>,
+    /// By step: see [`step_keys`].
+    keys: Vec<Vec<u8>>,
+    /// By step: see [`find_commits`].
+    meets_commit: Vec<bool>,
+    step_of: BTreeMap<OperationId, usize>,
+    rng: Rng,
     /// The chosen candidates at `point` that are left, in reverse.
     queue: Vec<Loss>,
-    seen: BTreeSet<StateKey>,
     candidate_count: u64,
     visited_count: u64,
 }
 
 impl<'a> CrashStates<'a> {
     /// Prepares to try all candidates, or a sample of `limit` if there are more.
-    pub fn new(recording: &'a Recording, model: CrashModel, limit: u64, rng: &mut Rng) -> Self {
+    pub fn new(recording: &'a Recording, model: CrashModel, limit: u64, mut rng: Rng) -> Self {
+        let meets_commit = find_commits(recording);
         let mut persistence = recording.replay(model, 0);
-        let mut basic = 0;
-        let mut omissions = 0;
-        for (step, point) in recording.steps.iter().zip(1..) {
+        let mut shares: Vec<ByClass> = Vec::new();
+        for (index, step) in recording.steps.iter().enumerate() {
             step.replay(&mut persistence);
-            if has_candidates(recording, point) {
-                basic += 2 + tears(step, model.into()).len() as u64;
-                omissions += persistence.pending_count() as u64;
-            }
+            shares.push(if has_candidates(recording, index) {
+                let tears = tears(step, &persistence, meets_commit[index]);
+                [1, persistence.pending_count() as u64, tears.len() as u64, 1]
+            } else {
+                ByClass::default()
+            });
         }
-        let basic_limit = limit.div_ceil(2).max(limit.saturating_sub(omissions)).min(basic);
-        let chosen = [(basic, basic_limit), (omissions, limit - basic_limit)];
-        let mut chosen = chosen.map(|(count, limit)| (rng.sample_distinct(count, limit), 0));
-        // The last candidate finds most mistakes in durability: everything is lost after the exit.
-        let (sample, _) = &mut chosen[Class::Basic as usize];
-        if basic > 0 && sample.insert(basic - 1) {
-            sample.pop_first();
+        let candidate_count = shares.iter().flatten().sum();
+
+        let keys = step_keys(recording);
+        let classes =
+            [0, 1, 2, 3].map(|class| (&[0; 0][..], shares.iter().map(|it| it[class]).sum()));
+        for (class, limit) in share_evenly(&classes, limit, &mut rng).into_iter().enumerate() {
+            let steps: Vec<_> =
+                keys.iter().zip(&shares).map(|(key, all)| (&key[..], all[class])).collect();
+            for (step, share) in shares.iter_mut().zip(share_evenly(&steps, limit, &mut rng)) {
+                step[class] = share;
+            }
         }
         CrashStates {
             recording,
             persistence: recording.replay(model, 0),
             point: 0,
-            chosen,
+            output: recording.state_with(Tree::new(Timestamp::default()), 0),
+            shares,
+            keys,
+            meets_commit,
+            step_of: recording.operations().map(|(point, it, _)| (it.id, point - 1)).collect(),
+            rng,
             queue: Vec::new(),
-            seen: BTreeSet::new(),
-            candidate_count: basic + omissions,
+            candidate_count,
             visited_count: 0,
         }
     }
@@ -83,9 +104,9 @@ impl<'a> CrashStates<'a> {
         self.candidate_count
     }
 
-    /// The number of candidates that are tried. Many of them leave equal states.
+    /// The number of candidates that are tried.
     pub fn sample_size(&self) -> u64 {
-        self.chosen.iter().map(|(indices, _)| indices.len() as u64).sum()
+        self.shares.iter().flatten().sum()
     }
 
     /// The number of candidates that have been tried so far.
@@ -93,38 +114,29 @@ impl<'a> CrashStates<'a> {
         self.visited_count
     }
 
-    /// Takes the next `count` candidates of a class, and returns the chosen ones among them.
-    fn take_chosen(&mut self, class: Class, count: usize) -> Vec<usize> {
-        let (indices, next) = &mut self.chosen[class as usize];
-        let first = std::mem::replace(next, *next + count as u64);
-        indices.range(first..*next).map(|index| (index - first) as usize).collect()
-    }
-
     /// Replays one more step, and queues its candidates.
     fn advance(&mut self) -> Option<()> {
-        let step = self.recording.steps.get(self.point)?;
+        let index = self.point;
+        let step = self.recording.steps.get(index)?;
         step.replay(&mut self.persistence);
+        self.output.add_output(step);
         self.point += 1;
-        if !has_candidates(self.recording, self.point) {
-            return Some(());
+        let [no_loss, omissions, torn, total_loss] = self.shares[index];
+        self.queue.extend((total_loss > 0).then(|| self.persistence.total_loss()));
+        if torn > 0 {
+            let tears = tears(step, &self.persistence, self.meets_commit[index]);
+            let chosen = self.rng.sample_distinct(tears.len() as u64, torn);
+            self.queue.extend(chosen.into_iter().rev().map(|index| tears[index as usize].clone()));
         }
-        let tears = tears(step, self.persistence.model);
-        let basic = self.take_chosen(Class::Basic, 2 + tears.len());
-        let omitted = self.take_chosen(Class::Omission, self.persistence.pending_count());
-        // The simplest candidate comes first, so that it stands for the equal ones.
-        let mut losses = Vec::new();
-        losses.extend(basic.contains(&0).then(Loss::default));
-        if !omitted.is_empty() {
+        if omissions > 0 {
             let pending = self.persistence.pending();
-            for operation in omitted.into_iter().rev().map(|index| pending[index]) {
-                let has_effect = !matches!(operation.change, Change::CloseTruncated);
-                losses.push(Loss::of(has_effect.then_some(operation.id)));
-            }
+            let keys: Vec<_> =
+                pending.iter().map(|it| (&self.keys[self.step_of[&it.id]][..], 1)).collect();
+            let shares = share_evenly(&keys, omissions, &mut self.rng);
+            let chosen = pending.iter().zip(shares).filter(|(_, share)| *share > 0);
+            self.queue.extend(chosen.map(|(operation, _)| Loss::of([operation.id])));
         }
-        losses.extend(basic.iter().filter_map(|index| tears.get(index.checked_sub(2)?)).cloned());
-        losses.extend(basic.contains(&1).then(|| self.persistence.total_loss()));
-        losses.reverse();
-        self.queue = losses;
+        self.queue.extend((no_loss > 0).then(Loss::default));
         Some(())
     }
 }
@@ -140,25 +152,89 @@ impl Iterator for CrashStates<'_> {
             };
             self.visited_count += 1;
             let tree = self.persistence.state_after(&self.persistence.complete(&loss));
-            let state = self.recording.state_with(tree, self.point);
-            if self.seen.insert(state.key()) {
-                return Some((Candidate { point: self.point, loss }, state));
-            }
+            let state = CrashState { tree, ..self.output.clone() };
+            return Some((Candidate { point: self.point, loss }, state));
         }
     }
 }
 
-/// Whether new states can arise at `point`. A sync only rules states out. Of consecutive outputs,
-/// the last promises the most.
-fn has_candidates(recording: &Recording, point: CrashPoint) -> bool {
-    match &recording.steps[point - 1] {
+/// Whether new states can arise after the step at `index`. A sync only rules states out. Of
+/// consecutive outputs, the last promises the most.
+fn has_candidates(recording: &Recording, index: usize) -> bool {
+    match &recording.steps[index] {
         Step::Operation(..) => true,
-        step => step.is_output() && !recording.steps.get(point).is_some_and(Step::is_output),
+        step => step.is_output() && !recording.steps.get(index + 1).is_some_and(Step::is_output),
     }
 }
 
 /// The ways in which the write of `step`, if it is one, is torn.
-fn tears(step: &Step, model: PersistenceModel) -> Vec<Loss> {
+fn tears(step: &Step, persistence: &Persistence, meets_commit: bool) -> Vec<Loss> {
     let Step::Operation(operation, _) = step else { return Vec::new() };
-    tears_of(operation, model)
+    tears_of(operation, persistence, meets_commit)
+}
+
+/// For each step, whether the journal is committed before the step's file is synced: by the sync of
+/// something else, or periodically after the program has ended.
+fn find_commits(recording: &Recording) -> Vec<bool> {
+    let mut meets_commit = vec![false; recording.steps.len()];
+    let mut next_sync = &SyncScope::Metadata;
+    for (step, meets_commit) in recording.steps.iter().zip(&mut meets_commit).rev() {
+        match step {
+            Step::Synced(request) => next_sync = &request.scope,
+            Step::Operation(operation, _) => {
+                *meets_commit = *next_sync != SyncScope::Everything
+                    && next_sync.inode() != Some(operation.inode);
+            }
+            _ => {}
+        }
+    }
+    meets_commit
+}
+
+/// Describes each step by what can set it apart from a frequent one, with the coarsest first: its
+/// kind, whether its file is older than the command, the kinds of its neighbours, its paths or its
+/// text, and the length and the offset of a write.
+fn step_keys(recording: &Recording) -> Vec<Vec<u8>> {
+    let mut numbers = BTreeMap::new();
+    let number_of = |step| {
+        let next = numbers.len() as u8 + 1;
+        *numbers.entry(kind_of(step)).or_insert(next)
+    };
+    let kinds: Vec<u8> = recording.steps.iter().map(number_of).collect();
+    let key_of = |(index, step): (usize, &Step)| {
+        let is_old =
+            matches!(step, Step::Operation(it, _) if recording.base.get(it.inode).is_some());
+        let before = index.checked_sub(1).map_or(0, |index| kinds[index]);
+        let after = kinds.get(index + 1).copied().unwrap_or(0);
+        let mut key = vec![kinds[index], u8::from(is_old), before, after];
+        match step {
+            Step::Operation(operation, label) => {
+                for path in &label.paths {
+                    key.extend(path.as_os_str().as_encoded_bytes());
+                    key.push(0);
+                }
+                if let Some(write) = operation.as_write() {
+                    key.extend([write.len(), write.span().start].map(u64::to_be_bytes).concat());
+                }
+            }
+            Step::Printed { bytes, .. } => key.extend(bytes.iter().take(OUTPUT_KEY_BYTES)),
+            _ => {}
+        }
+        key
+    };
+    recording.steps.iter().enumerate().map(key_of).collect()
+}
+
+fn kind_of(step: &Step) -> &'static str {
+    match step {
+        Step::Operation(operation, label) => match operation.as_write().map(|write| write.kind) {
+            Some(WriteKind::Append) => "append",
+            _ => label.syscall,
+        },
+        Step::NewInode { .. } => "new inode",
+        Step::Synced(request) if matches!(request.scope, SyncScope::Data { .. }) => "sync of data",
+        Step::Synced(_) | Step::SyncFailed { .. } => "other sync",
+        Step::Printed { .. } => "output",
+        Step::Exited(_) => "exit",
+    }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use super::reads::Reads;
 use crate::device::SharedFileSystem;
 use crate::loss::Loss;
 use crate::operation::OperationId;
@@ -31,6 +32,8 @@ pub struct RecordedPowerLoss {
 pub struct Probe {
     /// Whether the file systems are recorded.
     pub records: bool,
+    /// Whether the reads of programs are collected. The run must have only one disk in use.
+    pub collects_reads: bool,
     /// The number of a power loss in the run, from 0, and what it drops. Later ones drop nothing.
     pub forced_loss: Option<(usize, Loss)>,
     /// The operations whose callers are looked up, by host.
@@ -48,6 +51,8 @@ pub struct Observations {
     pub power_losses: Vec<RecordedPowerLoss>,
     /// The callers that were found, by host and operation.
     pub callers: BTreeMap<(String, OperationId), String>,
+    /// What programs have read, if the probe collects that.
+    pub reads: Reads,
     /// The files of each host when the run took its snapshot.
     pub host_files: BTreeMap<String, HostFiles>,
 }

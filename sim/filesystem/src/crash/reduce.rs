@@ -9,7 +9,7 @@ use super::enumerate::Candidate;
 use super::explanation::{Call, Cause, Explanation, Milestone, describe_part};
 use super::state::CrashState;
 use crate::loss::{Loss, Remains};
-use crate::operation::{Change, Operation, OperationId};
+use crate::operation::{Operation, OperationId};
 use crate::ordering::{CrashModel, PersistenceModel};
 use crate::recording::{CrashPoint, Label, Recording, Step};
 
@@ -143,10 +143,7 @@ impl<'a> Reducer<'a> {
 
     /// Finds a part of `loss` that still fails, and from which no operation can be removed.
     fn reduce_loss(&self, loss: &Loss, fails: &mut dyn FnMut(&Loss) -> Option<bool>) -> Loss {
-        let has_effect =
-            |id: &OperationId| !matches!(self.operations[id].1.change, Change::CloseTruncated);
-        let lost: Vec<(OperationId, Remains)> =
-            loss.0.clone().into_iter().filter(|(id, _)| has_effect(id)).collect();
+        let lost: Vec<(OperationId, Remains)> = loss.0.clone().into_iter().collect();
         // The caller knows that the state without any loss passes.
         let mut fails_with = |lost: &[(OperationId, Remains)]| {
             if lost.is_empty() { Some(false) } else { fails(&Loss(lost.iter().cloned().collect())) }

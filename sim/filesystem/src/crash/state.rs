@@ -20,22 +20,14 @@ pub struct CrashState {
     pub exit_code: Option<i32>,
 }
 
-/// Equal for the states of one recording that a check cannot tell apart, except by inode
-/// numbers and automatic timestamps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StateKey {
-    files: u128,
-    output_bytes: usize,
-    has_exited: bool,
-}
-
 impl CrashState {
-    /// Identifies the state.
-    pub fn key(&self) -> StateKey {
-        StateKey {
-            files: self.tree.fingerprint(),
-            output_bytes: self.stdout.len() + self.stderr.len(),
-            has_exited: self.exit_code.is_some(),
+    /// Adds what `step` has printed, or its exit code.
+    pub(crate) fn add_output(&mut self, step: &Step) {
+        match step {
+            Step::Printed { is_stdout: true, bytes } => self.stdout.extend(bytes),
+            Step::Printed { is_stdout: false, bytes } => self.stderr.extend(bytes),
+            Step::Exited(code) => self.exit_code = Some(*code),
+            _ => {}
         }
     }
 }
@@ -45,14 +37,7 @@ impl Recording {
     pub(crate) fn state_with(&self, tree: Tree, point: CrashPoint) -> CrashState {
         let mut state =
             CrashState { tree, stdout: Vec::new(), stderr: Vec::new(), exit_code: None };
-        for step in &self.steps[..point] {
-            match step {
-                Step::Printed { is_stdout: true, bytes } => state.stdout.extend(bytes),
-                Step::Printed { is_stdout: false, bytes } => state.stderr.extend(bytes),
-                Step::Exited(code) => state.exit_code = Some(*code),
-                _ => {}
-            }
-        }
+        self.steps[..point].iter().for_each(|step| state.add_output(step));
         state
     }
 

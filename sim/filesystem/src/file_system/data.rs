@@ -11,6 +11,7 @@ use crate::extents::ExtentList;
 use crate::inode::{InodeNumber, Timestamp};
 use crate::latent::clip_extents;
 use crate::operation::{Change, Write, WriteKind};
+use crate::ordering::PersistenceModel;
 use crate::ranges::round_out;
 
 /// The largest file, as on ext4 with blocks of 4 KiB.
@@ -100,7 +101,7 @@ impl FileSystem {
         if size > FILE_BYTES_MAX {
             return Err(Errno::FBIG);
         }
-        if size == 0 && !self.model().is_strict() {
+        if size == 0 {
             self.truncated.insert(inode);
         }
         if let Some(sizes) = self.synced_sizes.get_mut(&inode) {
@@ -114,7 +115,24 @@ impl FileSystem {
     /// Records the close of a description of a file.
     pub fn close(&mut self, inode: InodeNumber) {
         if self.truncated.remove(&inode) {
-            self.perform(inode, Change::CloseTruncated, self.cached[inode].changed);
+            self.start_writeback(inode, "close");
+        }
+    }
+
+    /// What ext4's `auto_da_alloc` does for a file that replaces another, by a rename or a truncate.
+    /// Its new blocks are allocated as unwritten extents (`dioread_nolock`), for which a commit does
+    /// not wait even with `data=ordered`. They read as zeros until a commit after their I/O.
+    /// Source: `ext4_alloc_da_blocks`, `mpage_map_and_submit_extent` and `ext4_map_blocks` in
+    /// fs/ext4/inode.c.
+    pub(super) fn start_writeback(&mut self, inode: InodeNumber, syscall: &'static str) {
+        let ext4 = self.persistence().filter(|it| it.model == PersistenceModel::Ext4);
+        if ext4.is_some_and(|it| it.writes.newest_to(inode).is_some()) {
+            let file = &self.cached[inode];
+            self.perform(
+                inode,
+                Change::StartWriteback { size: file.size(), syscall },
+                file.changed,
+            );
         }
     }
 

@@ -119,6 +119,7 @@ impl FileSystem {
                     }
                     _ => {}
                 }
+                self.start_writeback(inode, "rename");
                 self.perform(inode, Change::Rename { from, to, replaced: Some(target) }, now);
                 self.delete_if_unused(target);
             }

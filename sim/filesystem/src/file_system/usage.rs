@@ -51,7 +51,7 @@ impl FileSystem {
             | Change::Resize { .. }
             | Change::PunchHole(_)
             | Change::Allocate(_) => self.log_usage(UsageChange::Resized(operation.inode)),
-            Change::SetAttributes(_) | Change::CloseTruncated => {}
+            Change::SetAttributes(_) | Change::StartWriteback { .. } => {}
             _ => {
                 // Not the parent directories, whose other files keep their names.
                 let named = operation.entry_updates().into_iter().filter_map(|(_, target)| target);

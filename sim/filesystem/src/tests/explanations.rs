@@ -8,7 +8,7 @@ use crate::crash::{CrashState, CrashStates, Reducer};
 fn explain(model: CrashModel, script: &str, accepts: fn(&CrashState) -> bool) -> Vec<String> {
     let mut files = run_script(model, "create db; write db 0 4096", script);
     let recording = files.recording_mut().unwrap();
-    let states = CrashStates::new(recording, model, u64::MAX, &mut rng(0));
+    let states = CrashStates::new(recording, model, u64::MAX, rng(0));
     let failing: Vec<_> =
         states.filter(|(_, state)| !accepts(state)).map(|(candidate, _)| candidate).collect();
     let explained = Reducer::new(recording, model.into(), "/".as_ref()).explain_candidates(
@@ -38,14 +38,15 @@ fn a_correct_replacement_has_no_failing_state() {
 #[test]
 fn a_missing_fsync_of_the_file_is_named_among_unrelated_operations() {
     let script = "create log; write log 0 9; create db.tmp; write db.tmp 0 4096; write log 9 9; rename db.tmp db; mkdir x";
-    assert_eq!(explain(CrashModel::Ext4, script, is_old_or_new), [""; 0]);
-    assert_eq!(
-        explain(CrashModel::Posix, script, is_old_or_new),
-        [
-            "under `btrfs` and `posix`, `rename(db.tmp, db)` persisted but `write(db.tmp, 0..4096)` did not; \
-          an fsync of `db.tmp` before the rename would order them"
-        ]
-    );
+    for model in CrashModel::ALL {
+        assert_eq!(
+            explain(model, script, is_old_or_new),
+            [
+                "under `ext4`, `btrfs` and `posix`, `rename(db.tmp, db)` persisted but `write(db.tmp, 0..4096)` did not; \
+              an fsync of `db.tmp` before the rename would order them"
+            ]
+        );
+    }
 }
 
 #[test]

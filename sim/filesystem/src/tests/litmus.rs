@@ -1,9 +1,9 @@
 //! Each test names a state after a short script, and the crash models that can leave it. Together
 //! they are the table in `sim/docs/file-system.md`.
 
-use super::{NEW, OLD, read, rng, run_script};
+use super::{NEW, OLD, read, rng, run_command, run_script};
 use crate::crash::CrashStates;
-use crate::{CrashModel, ROOT, Tree};
+use crate::{CrashModel, Persistence, ROOT, Tree};
 
 /// Asserts that exactly the models `expected` can leave a state with `property`, at the end of
 /// `script`, both by sampling and by enumeration.
@@ -28,7 +28,7 @@ fn assert_possible_under(
         let ends_with_write = script.rsplit("; ").next().unwrap().starts_with("write");
         let recording = files.recording_mut().unwrap();
         let first_point = recording.end() - usize::from(ends_with_write);
-        let mut states = CrashStates::new(recording, model, u64::MAX, &mut rng);
+        let mut states = CrashStates::new(recording, model, u64::MAX, rng);
         if states.any(|(candidate, state)| candidate.point >= first_point && property(&state.tree))
         {
             by_enumeration.push(model.word());
@@ -142,24 +142,55 @@ fn no_sync_of_metadata_or_of_another_file_covers_data() {
 }
 
 #[test]
-fn only_ext4_orders_data_before_a_rename_and_only_over_an_existing_file() {
-    let script = "create t; write t 0 10; rename t a";
+fn ext4_orders_only_the_size_before_a_rename_over_a_file() {
+    let script = "create t; write t 0 10; rename t a; fsync /";
     let is_empty = |tree: &Tree| read(tree, "a") == Some(Vec::new());
+    let is_zeros = |tree: &Tree| read(tree, "a") == Some(vec![0; 10]);
+    let lacks_data = |tree: &Tree| read(tree, "a") != Some(vec![NEW; 10]);
+    assert_possible_under(ALL, FILE_A, script, lacks_data);
     assert_possible_under("btrfs posix", FILE_A, script, is_empty);
     assert_possible_under(ALL, "", script, is_empty);
-    assert_possible_under(NONE, FILE_A, "create t; write t 0 10; fsync t; rename t a", is_empty);
+    let mut files = run_script(CrashModel::Ext4, FILE_A, script);
+    assert!(is_zeros(files.durable_copy().tree()));
+    assert!(files.persistence().unwrap().has_pending_metadata(), "a commit is due");
+    run_command(&mut files, "commit", NEW).unwrap();
+    assert!(!lacks_data(files.durable_copy().tree()) && !files.has_unsynced());
+    let synced = "create t; write t 0 10; fsync t; rename t a; fsync /";
+    assert_possible_under(NONE, FILE_A, synced, lacks_data);
 }
 
 #[test]
-fn ext4_writes_a_truncated_file_before_the_commit_after_its_close() {
-    let is_empty = |tree: &Tree| read(tree, "a") == Some(Vec::new());
-    assert_possible_under(
-        "btrfs posix",
-        FILE_A,
-        "truncate a 0; write a 0 10; close a; commit",
-        is_empty,
-    );
-    assert_possible_under(ALL, FILE_A, "truncate a 0; write a 0 10; close a", is_empty);
+fn ext4_writes_a_truncated_and_closed_file_by_the_periodic_commit() {
+    let script = "truncate a 0; write a 0 10; close a";
+    let lacks_data = |tree: &Tree| read(tree, "a") != Some(vec![NEW; 10]);
+    assert_possible_under(ALL, FILE_A, &format!("{script}; fsync /"), lacks_data);
+    assert_possible_under("btrfs posix", FILE_A, &format!("{script}; commit"), lacks_data);
+}
+
+#[test]
+fn a_commit_exposes_the_size_of_an_append_within_the_last_block_on_ext4() {
+    let has_zeros = |tree: &Tree| read(tree, "a").unwrap().contains(&0);
+    let is_sampled = |script| {
+        let files = run_script(CrashModel::Ext4, "create a; write a 0 10", script);
+        let persistence = files.persistence().unwrap();
+        let mut rng = rng(1);
+        [Persistence::sample_loss, Persistence::sample_crash_state].map(|sample| {
+            (0..200).any(|_| has_zeros(&persistence.state_after(&sample(persistence, &mut rng))))
+        })
+    };
+    assert_eq!(is_sampled("write a 10 10; fsync /"), [true; 2]);
+    assert_eq!(is_sampled("write a 10 10"), [false; 2]);
+    assert_eq!(is_sampled("write a 10 5000; fsync /"), [false; 2]);
+
+    let is_enumerated = |model, script| {
+        let mut files = run_script(model, "create a; write a 0 10", script);
+        CrashStates::new(files.recording_mut().unwrap(), model, u64::MAX, rng(1))
+            .any(|(_, state)| has_zeros(&state.tree))
+    };
+    assert!(is_enumerated(CrashModel::Ext4, "write a 10 10"));
+    assert!(is_enumerated(CrashModel::Ext4, "write a 10 10; fsync /; fsync a"));
+    assert!(!is_enumerated(CrashModel::Ext4, "write a 10 10; write a 20 10; fdatasync a"));
+    assert!(!is_enumerated(CrashModel::Btrfs, "write a 10 10"));
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod invariants;
 mod litmus;
 mod partial_loss;
 mod properties;
+mod rare_steps;
 
 use std::path::Path;
 

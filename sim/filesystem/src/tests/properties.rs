@@ -186,7 +186,7 @@ proptest! {
     fn every_crash_state_can_be_mounted(model in models(), commands in commands(), seed: u8) {
         let mut files = run(model, &commands, |_, _| {});
         let mut states = sample_states(&files, seed);
-        let enumerated = CrashStates::new(files.recording_mut().unwrap(), model, 40, &mut rng(seed));
+        let enumerated = CrashStates::new(files.recording_mut().unwrap(), model, 40, rng(seed));
         states.extend(enumerated.map(|(_, state)| state.tree));
         for state in states {
             let mut name_counts = BTreeMap::<InodeNumber, u32>::new();
@@ -232,15 +232,13 @@ proptest! {
     }
 
     #[test]
-    fn enumeration_has_every_prefix_and_no_state_twice(model in models(), commands in commands()) {
+    fn enumeration_has_every_prefix(model in models(), commands in commands()) {
         let mut prefixes = BTreeSet::new();
         let mut files = run(model, &commands, |files, _| _ = prefixes.insert(files.tree().fingerprint()));
         let recording = files.recording_mut().unwrap();
         prefixes.remove(&recording.state_without_loss(0).tree.fingerprint());
-        let mut keys = BTreeSet::new();
-        let mut states = CrashStates::new(recording, model, u64::MAX, &mut rng(0));
+        let mut states = CrashStates::new(recording, model, u64::MAX, rng(0));
         for (_, state) in states.by_ref() {
-            prop_assert!(keys.insert(state.key()));
             prefixes.remove(&state.tree.fingerprint());
         }
         prop_assert_eq!(prefixes.len(), 0);
@@ -250,7 +248,7 @@ proptest! {
     #[test]
     fn a_sample_has_as_many_candidates_as_the_limit_allows(commands in commands(), limit in 1..100u64) {
         let mut files = run(CrashModel::Ext4, &commands, |_, _| {});
-        let mut states = CrashStates::new(files.recording_mut().unwrap(), CrashModel::Ext4, limit, &mut rng(0));
+        let mut states = CrashStates::new(files.recording_mut().unwrap(), CrashModel::Ext4, limit, rng(0));
         states.by_ref().for_each(drop);
         prop_assert_eq!(states.visited_count(), limit.min(states.candidate_count()));
     }

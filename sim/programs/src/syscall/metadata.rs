@@ -112,6 +112,7 @@ fn write_statfs(ctx: &Context, place: &Place, buf: Out<structs::statfs>) -> SysR
     if let Some(device) = &mount.device {
         device.on_space_query();
     }
+    mount.on_read(|| filesystem::crash::Read::Space);
     let files = mount.files();
     let free_blocks = (files.free_bytes() / PAGE_BYTES) as i64;
     let metadata_blocks = if mount.id == disk.id { METADATA_BLOCKS } else { 0 };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
+use filesystem::crash::Read;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::path::{Entry, Place, Purpose};
@@ -152,6 +153,7 @@ fn names_in(ctx: &Context, directory: &Place) -> BTreeSet<OsString> {
     let real = &ctx.machine.vfs.real;
     let mut names = BTreeSet::<OsString>::new();
     if let Some(node) = directory.entry.node() {
+        node.mount.on_read(|| Read::Listing(node.number));
         node.with(|inode| names.extend(inode.entries().map(|(name, _)| name.into())));
     }
     match (&directory.entry, directory.path.to_str()) {

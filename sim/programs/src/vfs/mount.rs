@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use filesystem::crash::Probe;
+use filesystem::crash::{Probe, Read};
 use filesystem::device::{Device, SharedFileSystem};
 use filesystem::{Dentry, FileSystem, FileType, Inode, InodeNumber, ROOT, SyncScope, Timestamp};
 use host::{Clock, Host};
@@ -123,6 +123,14 @@ impl Mount {
     pub(super) fn on_open(&self, inode: InodeNumber) {
         if let Some(user) = self.spared_user {
             self.files().spare(user, inode);
+        }
+    }
+
+    /// Tells `crash` what its check depends on. Whatever shows a program the state of the disk must
+    /// either call this, or be about an inode that a reported lookup has found.
+    pub fn on_read(&self, read: impl FnOnce() -> Read) {
+        if let Some((probe, _)) = self.probe.as_ref().filter(|(probe, _)| probe.collects_reads) {
+            probe.observed().reads.add(read());
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use filesystem::crash::Read;
 use filesystem::{Dentry, FileType, Inode, RenameMode};
 
 use super::path::{self, Entry, Last, Parent, Place};
@@ -86,6 +87,8 @@ fn with_inode(ctx: &Context, mut place: Place) -> SysResult<Place> {
 
 /// Fails if files of an image show through a directory that is to be deleted.
 fn check_no_lower_entries(ctx: &Context, node: &Node) -> SysResult {
+    // The model goes on to check its own entries.
+    node.mount.on_read(|| Read::Listing(node.number));
     let has_any = |container| !node.with(|inode| overlay::names(container, inode)).is_empty();
     if ctx.machine.vfs.container.as_deref().is_some_and(has_any) {
         Err(Errno::ENOTEMPTY)
@@ -297,7 +300,7 @@ pub fn rename(ctx: &Context, old: &Parent, new: &Parent, mode: RenameMode) -> Sy
     if has_same_type && swapped.is_none() {
         displaced.iter().try_for_each(|it| check_no_lower_entries(ctx, it))?;
     }
-    // The crash model may order the file's data before the rename.
+    // ext4 starts to write the file's data, including the stores to its mappings.
     ctx.machine.vfs.mappings.collect(&ctx.machine, node);
     displaced.iter().for_each(|it| ctx.machine.vfs.mappings.on_unlink(&ctx.machine, it));
     mount.change(ctx, |files, now| files.rename(&from, &to, mode, now))?;

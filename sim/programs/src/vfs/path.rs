@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use filesystem::crash::Read;
 use filesystem::resolution::{self, NAME_BYTES_MAX, Namespace, Walk};
 pub use filesystem::resolution::{Last, LastLink};
 use filesystem::{Attributes, Dentry, FileType, Inode};
@@ -109,6 +110,9 @@ impl Place {
         let mount_root = vfs.mount_at(&path).map(|mount| Handle::new(mount.root(), None));
         let mounted = || {
             let directory = self.entry.node()?;
+            if purpose == Purpose::Resolution {
+                directory.mount.on_read(|| Read::Entry(Dentry::new(directory.number, name)));
+            }
             let number = directory.mount.files().tree().child(directory.number, name)?;
             Some(Handle::new(
                 directory.mount.node(number),

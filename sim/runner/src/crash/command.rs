@@ -2,13 +2,13 @@
 //!
 //! Both run on simulated hosts, in `/data`, which starts as a copy of the current directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use filesystem::crash::{
-    Candidate, CrashState, CrashStates, Explanation, Probe, Recording, Reducer, StateKey,
+    Candidate, CheckResults, CrashState, CrashStates, Explanation, Probe, Reads, Recording, Reducer,
 };
 use filesystem::{CrashModel, Inode, Timestamp, Tree};
 use host::text::shell_quote;
@@ -19,7 +19,7 @@ use seed::outcome::{FailureClass, Verdict};
 use super::sandbox::{Execution, HOST, Job, Sandbox};
 use super::{Progress, export};
 use crate::error::Error;
-use crate::parallel::{ShouldStopFn, lock_ignoring_poison, parallel_for_each};
+use crate::parallel::{ShouldStopFn, parallel_map};
 use crate::session::Session;
 
 /// The working directory of the command and of the check.
@@ -70,7 +70,7 @@ pub struct CommandResult {
     pub power_loss_count: u64,
     /// How many of them were tried.
     pub tried_count: u64,
-    /// The number of distinct states among those, each of which was checked.
+    /// The number of states among those that differ in what the check reads. It ran once in each.
     pub state_count: u64,
     /// The number of states in which the check failed.
     pub failed_count: u64,
@@ -128,44 +128,68 @@ impl CommandResult {
     }
 }
 
-/// Runs the check in crash states.
+/// What a check finds after the reboot.
+struct Reboot {
+    /// With the files that have the command's output.
+    disk: Tree,
+    exit_code: Option<i32>,
+}
+
+impl From<CrashState> for Reboot {
+    fn from(state: CrashState) -> Reboot {
+        let mut disk = state.tree;
+        for ((_, path), bytes) in OUTPUT_FILES.into_iter().zip([state.stdout, state.stderr]) {
+            disk.install(path.as_ref(), Inode::file(bytes, 0o444, Timestamp::default()));
+        }
+        Reboot { disk, exit_code: state.exit_code }
+    }
+}
+
+/// Runs the check in crash states, once for all that it cannot tell apart.
 struct Checker<'a> {
     sandbox: &'a Sandbox,
     job: Job,
-    results: Mutex<BTreeMap<StateKey, Execution>>,
+    results: CheckResults<'a, Execution>,
 }
 
 impl Checker<'_> {
-    fn run(&self, state: &CrashState) -> Result<Execution, Error> {
-        let key = state.key();
-        if let Some(known) = lock_ignoring_poison(&self.results).get(&key) {
+    fn known(&self, reboot: &Reboot) -> Option<&Execution> {
+        self.results.get(&reboot.disk, reboot.exit_code.is_some())
+    }
+
+    fn execute(&self, reboot: &Reboot) -> Result<(Execution, Reads), Error> {
+        let mut job = self.job.clone().on_disk(reboot.disk.clone());
+        let env = &mut job.launch.program.env;
+        env.extend(OUTPUT_FILES.map(|(variable, path)| format!("{variable}={path}")));
+        env.extend(reboot.exit_code.map(|code| format!("WAVETANK_EXIT_CODE={code}")));
+        let probe = Arc::new(Probe { collects_reads: true, ..Probe::default() });
+        let execution = self.sandbox.run(job, probe.clone())?;
+        let reads = std::mem::take(&mut probe.observed().reads);
+        Ok((execution, reads))
+    }
+
+    fn remember(&mut self, reboot: &Reboot, execution: Execution, reads: Reads) {
+        self.results.insert(&reboot.disk, reboot.exit_code.is_some(), reads, execution);
+    }
+
+    fn run(&mut self, state: CrashState) -> Result<Execution, Error> {
+        let reboot = Reboot::from(state);
+        if let Some(known) = self.known(&reboot) {
             return Ok(known.clone());
         }
-        let mut disk = state.tree.clone();
-        let mut job = self.job.clone();
-        for ((variable, path), bytes) in
-            OUTPUT_FILES.into_iter().zip([&state.stdout, &state.stderr])
-        {
-            disk.install(path.as_ref(), Inode::file(bytes.clone(), 0o444, Timestamp::default()));
-            job.launch.program.env.push(format!("{variable}={path}"));
-        }
-        job.launch
-            .program
-            .env
-            .extend(state.exit_code.map(|code| format!("WAVETANK_EXIT_CODE={code}")));
-        let execution = self.sandbox.run(job.on_disk(disk), Arc::default())?;
-        lock_ignoring_poison(&self.results).insert(key, execution.clone());
+        let (execution, reads) = self.execute(&reboot)?;
+        self.remember(&reboot, execution.clone(), reads);
         Ok(execution)
     }
 
     /// Fails unless the check accepts the states before and after the command.
-    fn require_clean_states(&self, recording: &Recording) -> Result<(), Error> {
+    fn require_clean_states(&mut self, recording: &Recording) -> Result<(), Error> {
         let states = [
             (recording.end(), "after the command, without a power loss", ""),
             (0, "before the command has changed anything", "; it must accept the old state too"),
         ];
         for (point, when, advice) in states {
-            let check = self.run(&recording.state_without_loss(point))?;
+            let check = self.run(recording.state_without_loss(point))?;
             if !check.succeeded() {
                 return Err(Error::usage(format!(
                     "the check fails {when}{advice}: it {}",
@@ -177,9 +201,9 @@ impl Checker<'_> {
     }
 
     /// Returns why the check cannot find anything, if that is so.
-    fn vacuity(&self, recording: &Recording) -> Result<Option<String>, Error> {
+    fn vacuity(&mut self, recording: &Recording) -> Result<Option<String>, Error> {
         for state in recording.ruined_states() {
-            if !self.run(&state)?.succeeded() {
+            if !self.run(state)?.succeeded() {
                 return Ok(None);
             }
         }
@@ -232,20 +256,21 @@ impl CommandTest {
         check.delay = execution.duration + REBOOT_TIME;
         // After a reboot, random numbers differ.
         check.launch.program.run = 1;
-        let checker = Checker { sandbox: &sandbox, job: check, results: Mutex::default() };
+        let results = CheckResults::new(&recording);
+        let mut checker = Checker { sandbox: &sandbox, job: check, results };
+        let started = Instant::now();
         checker.require_clean_states(&recording)?;
 
-        let started = Instant::now();
-        let mut rng = RandomStreams::new(self.seed).stream("crash_states", 0, 0);
-        let states =
-            Mutex::new(CrashStates::new(&recording, self.model, self.power_loss_limit, &mut rng));
-        let (state_count, failing) = self.check_all(&states, &checker, stop, progress)?;
+        let rng = RandomStreams::new(self.seed).stream("crash_states", 0, 0);
+        let mut states = CrashStates::new(&recording, self.model, self.power_loss_limit, rng);
+        let failing = self.check_all(&mut states, &mut checker, stop, progress)?;
+        let state_count = checker.results.values().count() as u64;
         let elapsed = started.elapsed();
 
         let is_interrupted = stop();
         let mut findings = Vec::new();
         if !is_interrupted {
-            findings = self.explain(&recording, &failing, &checker)?;
+            findings = self.explain(&recording, &failing, &mut checker)?;
             add_callers(&sandbox, command, &mut findings)?;
         }
         let vacuity = match recording.operation_count() {
@@ -253,13 +278,12 @@ impl CommandTest {
             _ if failing.is_empty() && !is_interrupted => checker.vacuity(&recording)?,
             _ => None,
         };
-        let checks = lock_ignoring_poison(&checker.results);
-        let unsupported = checks.values().chain([&execution]).flat_map(|it| it.unsupported.clone());
+        let unsupported =
+            checker.results.values().chain([&execution]).flat_map(|it| it.unsupported.clone());
         let notes = execution
             .notes
             .iter()
             .filter(|note| note.refusal.as_ref().is_none_or(|it| it.changes_real_file));
-        let states = lock_ignoring_poison(&states);
         Ok(CommandResult {
             operation_count: recording.operation_count(),
             power_loss_count: states.candidate_count(),
@@ -279,49 +303,55 @@ impl CommandTest {
         })
     }
 
-    /// Returns the number of states, and the failing ones in order.
+    /// Returns the first candidate of each failing state, in order.
     fn check_all(
         &self,
-        states: &Mutex<CrashStates<'_>>,
-        checker: &Checker<'_>,
+        states: &mut CrashStates<'_>,
+        checker: &mut Checker<'_>,
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(Progress),
-    ) -> Result<(u64, Vec<Candidate>), Error> {
-        let total = lock_ignoring_poison(states).sample_size();
-        let check_next = |_| {
-            let mut states = lock_ignoring_poison(states);
-            let (candidate, state) = states.next()?;
-            let position = states.visited_count();
-            drop(states);
-            Some((
-                position,
-                checker.run(&state).map(|check| (!check.succeeded()).then_some(candidate)),
-            ))
-        };
-        let mut results = BTreeMap::new();
-        let mut failed = 0;
-        parallel_for_each(total as usize, self.jobs, stop, check_next, |_, checked| {
-            let Some((position, result)) = checked else { return };
-            failed += u64::from(matches!(result, Ok(Some(_))));
-            results.insert(position, result);
-            progress(Progress { done: position, total, failed });
-        });
-        let results: Vec<Option<Candidate>> = results.into_values().collect::<Result<_, _>>()?;
-        Ok((results.len() as u64, results.into_iter().flatten().collect()))
+    ) -> Result<Vec<Candidate>, Error> {
+        let total = states.sample_size();
+        let mut failing = Vec::new();
+        loop {
+            let mut batch = Vec::new();
+            while batch.len() < self.jobs.max(1)
+                && !stop()
+                && let Some((candidate, state)) = states.next()
+            {
+                let reboot = Reboot::from(state);
+                batch.extend(checker.known(&reboot).is_none().then_some((candidate, reboot)));
+                let failed = failing.len() as u64;
+                progress(Progress { done: states.visited_count(), total, failed });
+            }
+            if batch.is_empty() || stop() {
+                return Ok(failing);
+            }
+            let runs = parallel_map(batch.len(), self.jobs, |it| checker.execute(&batch[it].1));
+            for ((candidate, reboot), run) in batch.into_iter().zip(runs) {
+                // A run that one job would not have made is dropped, so `jobs` changes no result.
+                if checker.known(&reboot).is_none() {
+                    let (execution, reads) = run?;
+                    failing.extend((!execution.succeeded()).then_some(candidate));
+                    checker.remember(&reboot, execution, reads);
+                }
+            }
+        }
     }
 
     fn explain(
         &self,
         recording: &Recording,
         failing: &[Candidate],
-        checker: &Checker<'_>,
+        checker: &mut Checker<'_>,
     ) -> Result<Vec<Finding>, Error> {
         let reducer = Reducer::new(recording, self.model.into(), WORKING_DIRECTORY.as_ref());
-        let fails = |state: &CrashState| checker.run(state).is_ok_and(|check| !check.succeeded());
+        let fails =
+            |state: &CrashState| checker.run(state.clone()).is_ok_and(|check| !check.succeeded());
         let explained = reducer.explain_candidates(failing, FINDINGS_MAX, fails).into_iter();
         explained
             .map(|(explanation, state)| {
-                Ok(Finding { explanation, check: checker.run(&state)?, state })
+                Ok(Finding { explanation, check: checker.run(state.clone())?, state })
             })
             .collect()
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use filesystem::crash::share_evenly;
 use seed::Time;
 use seed::draw::RandomStreams;
 use seed::history::Trace;
@@ -20,7 +21,6 @@ use super::Progress;
 use crate::error::Error;
 use crate::internal::run_seed_with_evidence;
 use crate::parallel::{ShouldStopFn, parallel_for_each, run_until};
-use crate::search::sample_evenly;
 use crate::session::Session;
 
 /// How long a host stays without power.
@@ -174,8 +174,11 @@ pub fn run_at_every_crash_point(
     });
     let power_loss_count = points.len() as u64;
     let mut rng = RandomStreams::new(options.seed).stream("crash_points", 0, 0);
-    let sample = sample_evenly(&sites_of(&points, &sites), limit, &mut rng);
-    let points: Vec<&CrashPoint> = sample.iter().map(|index| &points[*index]).collect();
+    let sites = sites_of(&points, &sites);
+    let keys: Vec<_> = sites.iter().map(|site| (site.as_slice(), 1)).collect();
+    let shares = points.iter().zip(share_evenly(&keys, limit, &mut rng));
+    let points: Vec<&CrashPoint> =
+        shares.filter_map(|(point, share)| (share > 0).then_some(point)).collect();
 
     let try_point = |index: usize| {
         let power_loss = PlannedFault {

@@ -99,7 +99,7 @@ fn only_the_strict_model_never_persists_in_the_background() {
 }
 
 #[test]
-fn ext4_commits_a_truncated_and_closed_file_with_its_data() {
+fn ext4_commits_the_size_of_a_truncated_and_closed_file_before_its_data() {
     let replace = |host: Host| async move {
         let file = host.disk().open("f", OpenMode::Fresh).await?;
         file.append(CLASS, vec![1; 10].into()).await?;
@@ -108,7 +108,7 @@ fn ext4_commits_a_truncated_and_closed_file_with_its_data() {
         host.disk().open("f", OpenMode::Fresh).await?.append(CLASS, vec![2; 10].into()).await?;
         host.disk().sync_dir().await
     };
-    assert_eq!(states_after("ext4", replace), set(&["f=2"]));
+    assert_eq!(states_after("ext4", replace), set(&["f=0", "f=2"]));
 }
 
 #[test]
