@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use host::internal::services::{Deployment, IncompleteUpgrade};
+use host::internal::services::IncompleteUpgrade;
 use host::unit::{Ratio, nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
 
@@ -25,7 +25,7 @@ host::settings! {
 
     /// The parameters of `rollout`.
     pub struct RolloutParams {
-        /// `restart`; `recreate`, after which a container has only its volumes; or `upgrade`, which
+        /// `restart`; `recreate`, after which a container has only its volumes, and a new host name; or `upgrade`, which
         /// also leaves the host's previous version, and runs a completed job again.
         change: Change = "restart";
         /// The time between a host's exit and its start.
@@ -115,13 +115,6 @@ impl RolloutParams {
         let last = (changed.len() - 1) * self.stops_at.0 as usize / ALL.0 as usize;
         hosts.split_at(changed[last] + 1)
     }
-
-    fn deployment_after(&self, before: Deployment) -> Deployment {
-        Deployment {
-            recreation_count: before.recreation_count + u32::from(self.change != Change::Restart),
-            is_upgraded: before.is_upgraded || self.change == Change::Upgrade,
-        }
-    }
 }
 
 impl Fault for RolloutParams {
@@ -160,7 +153,9 @@ impl Fault for RolloutParams {
                 (nanos(self.down), enter(Stage::Start))
             }
             Stage::Start => {
-                control.deploy(host, self.deployment_after(control.deployment(host)));
+                if self.change != Change::Restart {
+                    control.recreate(host, self.change == Change::Upgrade);
+                }
                 control.rouse_clients();
                 control.boot(host);
                 control.add_effects(1);

@@ -46,6 +46,48 @@ fn a_new_container_has_only_the_volumes_of_the_old_one() {
 }
 
 #[test]
+fn a_new_container_has_a_new_host_name_unless_it_is_fixed() {
+    let script = format!("mkdir -p /v/$HOSTNAME; {}", store_in("/v/$HOSTNAME"));
+    let write = |keys: &str| {
+        let keys = format!("volumes: ['v:/v'], {keys}");
+        write_services("deploy_hostname", "volumes: {v: {}}", &[("a", &keys, &script)])
+    };
+    assert_under(&write(""), &rollout("restart"), 0, &[]);
+    assert_under(&write(""), &rollout("recreate"), 3, &["set `hostname`"]);
+    assert_under(&write("hostname: store"), &rollout("recreate"), 0, &[]);
+    assert_under(&write("network_mode: host"), &rollout("recreate"), 0, &[]);
+}
+
+#[test]
+fn a_new_host_name_is_the_same_everywhere_and_resolves_until_the_next() {
+    let named = "test $(hostname) = $HOSTNAME; test $(cat /etc/hostname) = $HOSTNAME
+        grep -q $HOSTNAME /etc/hosts; echo $HOSTNAME >> /v/names";
+    let peer = "until test $(grep -c . /v/names) = 3; do sleep 1; done
+        set -- $(cat /v/names); echo names $*; echo old $(lookup $2); echo new $(lookup $3)";
+    let services =
+        [("a", "volumes: ['v:/v']", named), ("b", "volumes: ['v:/v'], depends_on: [a]", peer)];
+    let directory = write_services("deploy_hostname_dns", "volumes: {v: {}}", &services);
+    let first = format!("{}; on = 'n1'", rollout("recreate"));
+    let faults = format!("{first}; [[fault]]; {}", first.replace("'1s'", "'1900ms'"));
+    let names = |trace: &str| {
+        let line = trace.split_once("prints: names n1 ").unwrap().1;
+        line.split_whitespace().take(2).map(String::from).collect::<Vec<_>>()
+    };
+    let trace = assert_under(&directory, &faults, 0, &["new lookup found 10.0.0.1"]);
+    assert!(!trace.contains("old lookup"), "{trace}");
+    let drawn = names(&trace);
+    assert!(
+        drawn.iter().all(|it| it.len() == 12 && u64::from_str_radix(it, 16).is_ok()),
+        "{drawn:?}"
+    );
+    let of_seed = |seed| {
+        names(&assert_output(&directory, &format!("run s.toml --trace full --seed {seed}"), 0, &[]))
+    };
+    assert_eq!(of_seed(0), drawn);
+    assert_ne!(of_seed(1), drawn);
+}
+
+#[test]
 fn a_rollout_waits_for_each_replica_to_be_healthy() {
     let keys = "scale: 2, tmpfs: /tmp, healthcheck: {test: test -e /tmp/up, interval: 1s, start_period: 1m}";
     let directory =

@@ -50,6 +50,29 @@ pub struct Deployment {
     pub recreation_count: u32,
     /// Whether it has left its previous version.
     pub is_upgraded: bool,
+    /// The id of its container. The first has none, and goes by the name of the host.
+    pub container_id: Option<ContainerId>,
+}
+
+/// The 12 hexadecimal digits that Docker shows of a container's id. They are a name of the container in
+/// DNS, and its default host name. Source: `buildEndpointDNSNames` in moby's daemon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ContainerId(u64);
+
+impl ContainerId {
+    /// All ids are below this.
+    pub const LIMIT: u64 = 1 << 48;
+
+    /// Returns `None` for an id without a letter. Docker avoids those, because they look like numbers.
+    pub fn new(number: u64) -> Option<ContainerId> {
+        Some(ContainerId(number)).filter(|id| id.to_string().contains(char::is_alphabetic))
+    }
+}
+
+impl std::fmt::Display for ContainerId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:012x}", self.0)
+    }
 }
 
 /// Why an upgrade has not reached the hosts that it was meant to.

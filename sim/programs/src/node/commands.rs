@@ -16,6 +16,13 @@ enum Role {
 }
 
 impl Node<'_> {
+    /// The name of a container that has been re-created, unless `hostname` is set.
+    pub(super) fn generated_hostname(&self) -> Option<String> {
+        let NodeSettings { image, supervision, .. } = self.settings;
+        let id = self.deployment.container_id?;
+        (image.has_image() && supervision.hostname.0.is_empty()).then(|| id.to_string())
+    }
+
     /// Prepares a command with the host's environment and working directory.
     fn launch(&self, line: &str, role: Role) -> Result<Launch, String> {
         let NodeSettings {
@@ -31,6 +38,7 @@ impl Node<'_> {
         let placeholders = Placeholders::of_host(self.host, self.members);
         let hostname =
             Some(placeholders.expand(&supervision.hostname.0)).filter(|it| !it.is_empty());
+        let hostname = hostname.or_else(|| self.generated_hostname());
         let name = hostname.as_deref().unwrap_or(self.host.name());
         let directory = project.directory()?;
         let container = image.open(&directory)?;

@@ -77,6 +77,13 @@ async fn boot(
         host.note(NoteKind::Unchecked, &text);
     }
     let node = Node { host: &host, members: &members, settings: &settings, deployment };
+    if node.generated_hostname().is_some() {
+        let text = format!(
+            "the new container of {} has a new host name, as in Docker; set `hostname` if its data or its peers depend on that",
+            host.name()
+        );
+        host.note(NoteKind::Hint, &text);
+    }
     let new_disk = host.service::<Box<dyn Device>>().filter(|disk| disk.mount().is_none());
     if let Some(disk) = &new_disk
         && !service.init.0.is_empty()

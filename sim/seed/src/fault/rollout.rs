@@ -1,6 +1,6 @@
 //! Fault actions that replace a host's program, and wait for the new one.
 
-use host::internal::services::{Deployment, IncompleteUpgrade};
+use host::internal::services::{ContainerId, Deployment, IncompleteUpgrade};
 
 use super::control::FaultControl;
 use crate::evidence::NoteKind;
@@ -11,8 +11,24 @@ impl FaultControl<'_> {
         self.world.supervisor.deployment(host)
     }
 
-    /// Changes what the host runs from its next start on.
-    pub fn deploy(&mut self, host: usize, deployment: Deployment) {
+    /// Gives the host a new container from its next start on.
+    pub fn recreate(&mut self, host: usize, upgrades: bool) {
+        let before = self.deployment(host);
+        let recreation_count = before.recreation_count + 1;
+        let env = &self.world.env;
+        let mut rng = env.rng_streams.stream(
+            "container_id",
+            env.hosts.rng_key(host),
+            recreation_count.into(),
+        );
+        let id = loop {
+            if let Some(id) = ContainerId::new(rng.below(ContainerId::LIMIT)) {
+                break id;
+            }
+        };
+        self.world.names.replace_container_id(host, before.container_id, id);
+        let is_upgraded = before.is_upgraded || upgrades;
+        let deployment = Deployment { recreation_count, is_upgraded, container_id: Some(id) };
         self.world.supervisor.deploy(host, deployment);
     }
 

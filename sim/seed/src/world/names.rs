@@ -7,7 +7,7 @@ use host::internal::addresses::DnsFault;
 use host::internal::addresses::{
     ADDRESSES_PER_HOST, Attachment, Route, dynamic_address, owner_of_dynamic_address,
 };
-use host::internal::services::ServiceSpec;
+use host::internal::services::{ContainerId, ServiceSpec};
 
 use super::env::Env;
 
@@ -133,6 +133,19 @@ impl HostNames {
 
     fn change_count(&self, host: usize) -> u32 {
         self.address_change_counts.get(&host).copied().unwrap_or_default()
+    }
+
+    /// The id of the old container no longer resolves.
+    pub fn replace_container_id(
+        &mut self,
+        host: usize,
+        old: Option<ContainerId>,
+        new: ContainerId,
+    ) {
+        if let Some(old) = old {
+            self.hosts_by_name.remove(&old.to_string());
+        }
+        self.hosts_by_name.entry(new.to_string()).or_default().insert(host);
     }
 
     /// A static address stays.
