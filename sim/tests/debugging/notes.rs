@@ -32,6 +32,8 @@ fn crash_has_a_symbolised_backtrace_and_a_core_file() {
 
     let command = run.after("core file: ");
     assert!(command.contains(project.state.to_str().unwrap()), "{command}");
+    let core = std::fs::metadata(command.split_whitespace().last().unwrap()).unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&core) & 0o777, 0o600);
     require_tool(&["gdb", "--version"]);
     let gdb = project.shell(&format!("{command} -nx -batch -ex backtrace"));
     gdb.assert(0, &["SIGSEGV", "store (slot=0x0, value=42)", "in main ()"]);

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use bytemuck::{Pod, Zeroable, bytes_of, cast_slice};
@@ -57,7 +57,9 @@ pub fn write(path: &Path, crashed: &Thread, info: &SigInfo) -> io::Result<()> {
     let mut end = (notes_offset + notes.len() as u64).next_multiple_of(PAGE_BYTES);
 
     std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
-    let file = File::create(path)?;
+    // Memory has the environment and other secrets. A file that exists already may be open to others.
+    _ = std::fs::remove_file(path);
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     for (mapping, dumped_bytes) in &mappings {
         let flags = [('r', libc::PF_R), ('w', libc::PF_W), ('x', libc::PF_X)];
         headers.push(Elf64_Phdr {
