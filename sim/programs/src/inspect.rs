@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use object::read::elf::{Dyn, FileHeader, ProgramHeader};
-use object::{Architecture, Object, ObjectSection, ObjectSymbol, SectionKind, elf};
+use object::{Architecture, Object, ObjectSection, ObjectSymbol, ReadRef, SectionKind, elf};
 
 use crate::abi::structs::FromUser;
 use crate::launch::{Shebang, find_executable};
@@ -127,7 +127,7 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
             continue;
         }
         report.files.push(path.clone());
-        let (needed, search_path) = dependencies(&path, &bytes)?;
+        let (needed, search_path) = dependencies(&path, bytes.as_slice())?;
         for name in needed {
             let candidates =
                 search_path.iter().cloned().chain(LIBRARY_DIRECTORIES.iter().map(PathBuf::from));
@@ -170,7 +170,10 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
 }
 
 /// The libraries that a file needs, and the directories in its `RPATH` or `RUNPATH`.
-fn dependencies(path: &Path, bytes: &[u8]) -> Result<(Vec<String>, Vec<PathBuf>), String> {
+pub(crate) fn dependencies<'a>(
+    path: &Path,
+    bytes: impl ReadRef<'a>,
+) -> Result<(Vec<String>, Vec<PathBuf>), String> {
     let invalid = |error: object::Error| format!("{}: {error}", path.display());
     let header = elf::FileHeader64::<object::Endianness>::parse(bytes).map_err(invalid)?;
     let endian = header.endian().map_err(invalid)?;

@@ -5,6 +5,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::c_compiler::cc;
 use crate::program::{SYSTEM_PATH, assert_golden, scratch_dir, wavetank_command};
 use crate::programs::syscalls::require_tool;
 
@@ -53,6 +54,42 @@ fn a_path_may_pass_through_a_hidden_directory() {
     let report = run_in(&project, &format!("{}/a/../b/echo found", outside.display()), &[], "");
     fs::remove_dir_all(outside).unwrap();
     assert_prints(&report, "found");
+}
+
+#[test]
+fn the_home_of_root_is_hidden() {
+    let project = create_project("project_root_home", &[]);
+    // Only the way to a checkout there is visible.
+    let visible = project.strip_prefix("/root").ok().and_then(|it| it.iter().next());
+    let expected = visible.map_or("none".into(), |name| name.to_string_lossy());
+    assert_prints(
+        &run_in(&project, "sh -c 'ls -A /root 2> /dev/null || echo none'", &[], ""),
+        &expected,
+    );
+}
+
+#[test]
+fn a_command_sees_its_interpreter_and_its_libraries_in_a_hidden_directory() {
+    let home = std::env::temp_dir().join(format!("wavetank-home-{}", std::process::id()));
+    let script =
+        format!("#!{0}/shell/bin/sh\ntest -e {0}/private || echo interpreted\n", home.display());
+    let library = "const char *text(void) { return \"linked\"; }";
+    let main = "#include <stdio.h>\nconst char *text(void); int main(void) { puts(text()); }";
+    let project = create_project(
+        "project_home",
+        &[("script", &script), ("text.c", library), ("main.c", main)],
+    );
+    fs::create_dir_all(home.join("shell/bin")).unwrap();
+    fs::create_dir_all(home.join("lib")).unwrap();
+    fs::copy("/bin/sh", home.join("shell/bin/sh")).unwrap();
+    fs::write(home.join("private"), "").unwrap();
+    let lib = home.join("lib").display().to_string();
+    cc(&project, &["-shared", "-fPIC", "-o", &format!("{lib}/libtext.so"), "text.c"]);
+    cc(&project, &["-o", "main", "main.c", "-L", &lib, "-ltext", &format!("-Wl,-rpath,{lib}")]);
+    let reports = ["./script", "./main"].map(|line| run_in(&project, line, &[], ""));
+    fs::remove_dir_all(home).unwrap();
+    assert_prints(&reports[0], "interpreted");
+    assert_prints(&reports[1], "linked");
 }
 
 #[test]

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use host::Members;
 
 use super::search_path::{find_command, find_on_search_path, is_virtualenv_bin, program_path};
-use super::visibility::{directories_of_files, directories_of_search_paths};
+use super::visibility::{
+    directories_of_files, directories_of_libraries, directories_of_search_paths,
+};
 use super::{Launch, Placeholders, Project, ProjectSettings};
 use crate::{Journal, Program, assertions};
 
@@ -146,6 +148,7 @@ pub(super) fn prepare(
     }
     program.shown = directories_of_files(&files);
     program.shown.extend(directories_of_search_paths(&program.args));
+    program.shown.extend(directories_of_libraries(&executable));
     if directory != Path::new("/") {
         program.shown.push(directory.display().to_string());
     }

@@ -46,7 +46,18 @@ pub(super) fn directories_of_search_paths(words: &[String]) -> Vec<String> {
     let scripts = words.iter().filter(|word| word.contains(char::is_whitespace));
     let scripts: Vec<_> = scripts.filter_map(|script| shlex::split(script)).collect();
     let commands = scripts.iter().map(Vec::as_slice).chain([words]);
-    let entries = commands.flat_map(search_paths).flat_map(std::env::split_paths);
+    directories_of_entries(commands.flat_map(search_paths).flat_map(std::env::split_paths))
+}
+
+/// What must be visible of the `RPATH` or `RUNPATH` of an executable, as of one that embeds a Python
+/// from pyenv.
+pub(super) fn directories_of_libraries(executable: &Path) -> Vec<String> {
+    let Ok(file) = std::fs::File::open(executable) else { return Vec::new() };
+    let dependencies = crate::inspect::dependencies(executable, &object::ReadCache::new(file));
+    directories_of_entries(dependencies.unwrap_or_default().1.into_iter())
+}
+
+fn directories_of_entries(entries: impl Iterator<Item = PathBuf>) -> Vec<String> {
     let files: Vec<_> = entries.filter_map(|entry| as_file_pattern(&entry)).collect();
     let mut directories = directories_of_files(&files);
     // Of a top-level directory such as `/tmp`, only the files that are named become visible.

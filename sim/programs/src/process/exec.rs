@@ -117,6 +117,11 @@ fn resolve_executable(ctx: &Context, path: &Path, image: &mut Image) -> SysResul
             Some(path) => real_files.script_path(path).into_bytes(),
             None => path.as_os_str().as_bytes().to_vec(),
         };
+        if matches!(&place.entry, Entry::Real(file) if file.lower.is_none())
+            && shebang.interpreter.starts_with('/')
+        {
+            real_files.show_link_target(shebang.interpreter.as_ref());
+        }
         let interpreter = real_files.project.to_simulated(&shebang.interpreter);
         path = PathBuf::from(&interpreter);
         let prefix =

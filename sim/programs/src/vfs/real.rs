@@ -20,7 +20,8 @@ use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_
 use crate::launch::{PROJECT_MOUNT, Project};
 
 /// Where the real machine is hidden, apart from the directories that a command needs.
-const HIDDEN: &[&str] = &["/data", "/dev", "/home", "/proc", "/run", "/sys", "/tmp", "/var"];
+const HIDDEN: &[&str] =
+    &["/data", "/dev", "/home", "/proc", "/root", "/run", "/sys", "/tmp", "/var"];
 /// Where not even a symbolic link in the project can lead.
 const ALWAYS_HIDDEN: &[&str] = &["/dev", "/proc", "/run", "/sys"];
 /// The modification time of the project's files: 2025-01-01T00:00:00Z, a year before a run starts.
@@ -180,7 +181,9 @@ impl RealFiles {
         };
         if metadata.is_symlink() {
             let target = std::fs::read_link(&real_path).ok()?;
-            if self.is_shown(real_path.to_str()?) {
+            // A command such as `/usr/local/bin/node` may lead into a home directory.
+            let is_command = real_path.parent().is_some_and(|parent| parent.ends_with("bin"));
+            if is_command || self.is_shown(real_path.to_str()?) {
                 self.show_link_target(&real_path.with_file_name(&target));
             }
             return Some(RealFile {
@@ -211,7 +214,7 @@ impl RealFiles {
     }
 
     /// Makes the target of a link of the user visible, such as the interpreter of a virtualenv.
-    fn show_link_target(&self, target: &Path) {
+    pub fn show_link_target(&self, target: &Path) {
         let target = normalise(target);
         let is_program =
             target.parent().is_some_and(|parent| parent.ends_with("bin")) && target.is_file();
