@@ -6,6 +6,7 @@ use indexmap::IndexSet;
 
 use crate::error::{Error, Result};
 use crate::limits::Budget;
+use crate::variables::VariableLog;
 
 #[derive(Default)]
 pub(crate) struct Diagnostics {
@@ -13,6 +14,7 @@ pub(crate) struct Diagnostics {
     pub notes: IndexSet<String>,
     pub unmodelled_keys: BTreeSet<String>,
     pub budget: Budget,
+    pub variables: VariableLog,
 }
 
 impl Diagnostics {

@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::interpolate::interpolate;
 use crate::node::Variables;
 use crate::node::{SourceFile, clean};
+use crate::variables::NAME_VARIABLE;
 use crate::{dotenv, yaml};
 
 const DEFAULT_FILES: [&str; 4] =
@@ -18,7 +19,6 @@ const OVERRIDE_FILES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 pub(crate) struct ProjectInputs {
     pub name: String,
@@ -52,7 +52,7 @@ pub(crate) fn discover(
     let mut files = Vec::new();
     for path in paths {
         if path.is_dir() {
-            files.extend(default_files(path, &variables)?);
+            files.extend(default_files(path, &variables, diagnostics)?);
         } else {
             files.push(path.clone());
         }
@@ -81,8 +81,18 @@ pub(crate) fn directory_of(path: &Path) -> Result<PathBuf> {
     Ok(clean(&absolute.join(if path.is_dir() { "." } else { ".." })))
 }
 
-fn default_files(directory: &Path, variables: &Variables) -> Result<Vec<PathBuf>> {
-    let setting = |name| variables.get(name).map(String::as_str).filter(|it| !it.is_empty());
+fn default_files(
+    directory: &Path,
+    variables: &Variables,
+    diagnostics: &mut Diagnostics,
+) -> Result<Vec<PathBuf>> {
+    let mut setting = |name| {
+        diagnostics
+            .variables
+            .look_up(name, &[variables])
+            .map(String::as_str)
+            .filter(|it| !it.is_empty())
+    };
     if let Some(list) = setting("COMPOSE_FILE") {
         let separator = setting("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
         return Ok(list.split(separator).map(|name| directory.join(name)).collect());

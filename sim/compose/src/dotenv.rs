@@ -55,7 +55,7 @@ pub(crate) fn read(
         };
         let (name, rest) = split_name(remaining).ok_or_else(|| fail("expected NAME=value"))?;
         let (value, rest) = match (rest.strip_prefix(['=', ':']), format) {
-            (None, _) => (outer.iter().find_map(|scope| scope.get(name)).cloned(), rest),
+            (None, _) => (diagnostics.variables.look_up(name, outer).cloned(), rest),
             (Some(rest), EnvFormat::Raw) => {
                 let (line, rest) = split_line(rest);
                 (Some(line.to_owned()), rest)

@@ -27,7 +27,7 @@ pub(crate) fn source(
         (Some(content), _) => content.text()?,
         (None, Some(variable)) => {
             let name = variable.text()?;
-            let value = variable.file.variables.get(name);
+            let value = diagnostics.variables.look_up(name, &[&variable.file.variables]);
             value.ok_or_else(|| {
                 variable.error(format!("set {name} in the environment or in .env"))
             })?

@@ -57,7 +57,7 @@ impl FileLoader<'_> {
         for document in &mut documents {
             interpolate_tree(document, self.diagnostics)?;
             self.diagnostics.check()?;
-            normalize(document, &mut self.diagnostics.budget)?;
+            normalize(document, self.diagnostics)?;
         }
         Ok(documents)
     }

@@ -13,10 +13,14 @@ pub(crate) fn interpolate_tree(
     diagnostics.budget.charge(node.key_path.len()).map_err(|cause| node.error(cause))?;
     match &mut node.value {
         Value::Null => {}
-        Value::Scalar(text) => match interpolate(text, &[&node.file.variables], diagnostics) {
-            Ok(result) => *text = result,
-            Err(cause) => diagnostics.error(node.error(cause)),
-        },
+        Value::Scalar(text) => {
+            let count_before = diagnostics.variables.value_count;
+            match interpolate(text, &[&node.file.variables], diagnostics) {
+                Ok(result) => *text = result,
+                Err(cause) => diagnostics.error(node.error(cause)),
+            }
+            node.is_interpolated = diagnostics.variables.value_count > count_before;
+        }
         Value::List(items) => {
             for item in items {
                 item.key_path = node.key_path.clone();
@@ -80,7 +84,7 @@ impl Interpolator<'_> {
         if name.is_empty() {
             return Err(invalid());
         }
-        let mut value = self.scopes.iter().find_map(|scope| scope.get(name));
+        let mut value = self.diagnostics.variables.look_up(name, self.scopes);
         if operation.is_empty() {
             if value.is_none() {
                 self.diagnostics.note(format!("the variable {name} is not set, so it is empty"));

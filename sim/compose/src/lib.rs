@@ -26,6 +26,7 @@ mod project;
 mod scalar;
 mod service;
 mod shell_words;
+mod variables;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -34,8 +35,9 @@ use std::path::PathBuf;
 pub use error::Error;
 pub use model::{
     Attachment, Condition, Dependency, HealthTiming, Healthcheck, Mount, MountSource, Ownership,
-    Project, Restart, Service,
+    Project, Restart, Service, VariableNames,
 };
+pub use variables::NAME_VARIABLE;
 
 /// Loads a project. `files` are merged in order, as with `docker compose -f`. A directory means its
 /// default compose file and override file.
@@ -49,8 +51,22 @@ pub fn load(
     environment: &BTreeMap<String, String>,
     scales: &BTreeMap<String, u32>,
 ) -> Result<Project, Error> {
+    reload(files, environment, scales, &VariableNames::default())
+}
+
+/// Like [`load`], with the [`Project::variables`] of an earlier load. Those that were set are required,
+/// and those that were not are ignored.
+pub fn reload(
+    files: &[PathBuf],
+    environment: &BTreeMap<String, String>,
+    scales: &BTreeMap<String, u32>,
+    earlier: &VariableNames,
+) -> Result<Project, Error> {
     let mut diagnostics = diagnostics::Diagnostics::default();
-    let inputs = discover::discover(files, environment, &mut diagnostics)?;
-    let root = files::load(&inputs, &mut diagnostics)?;
-    project::convert(&root, &inputs, scales, diagnostics)
+    diagnostics.variables = variables::VariableLog::repeating(earlier);
+    let project = discover::discover(files, environment, &mut diagnostics).and_then(|inputs| {
+        let root = files::load(&inputs, &mut diagnostics)?;
+        project::convert(&root, &inputs, scales, &mut diagnostics)
+    });
+    diagnostics.variables.require_earlier(project)
 }

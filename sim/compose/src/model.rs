@@ -1,6 +1,6 @@
 //! The result of loading a project.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,6 +19,20 @@ pub struct Project {
     pub unmodelled_keys: Vec<String>,
     /// Warnings for the user.
     pub notes: Vec<String>,
+    /// The variables that the files refer to or define for a service.
+    pub variables: VariableNames,
+    /// By service, its keys that may have a value from the environment, from a file of variables or
+    /// from `secrets`.
+    pub keys_with_variables: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The names of a project's variables.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VariableNames {
+    /// Those that have a value.
+    pub set: BTreeSet<String>,
+    /// Those that have none.
+    pub unset: BTreeSet<String>,
 }
 
 /// One service. `None` means the image's setting or Docker's default.

@@ -26,6 +26,8 @@ pub(crate) struct Node {
     pub tag: Option<MergeTag>,
     /// Whether it is an unquoted number, whose text is decimal by now.
     pub is_number: bool,
+    /// Whether the value of a variable has gone into it.
+    pub is_interpolated: bool,
     pub file: Rc<SourceFile>,
     pub line: usize,
     /// The keys that lead to the node, such as `services.api.image`.
@@ -52,12 +54,17 @@ pub(crate) enum MergeTag {
 impl Node {
     pub fn new(value: Value, file: &Rc<SourceFile>, line: usize) -> Self {
         let file = file.clone();
-        Self { value, tag: None, is_number: false, file, line, key_path: Rc::default() }
+        let key_path = Rc::default();
+        Self { value, tag: None, is_number: false, is_interpolated: false, file, line, key_path }
     }
 
-    /// Another value at the same location.
+    /// Another value at the same location, which may be derived from this one.
     pub fn with(&self, value: Value) -> Self {
-        Self { key_path: self.key_path.clone(), ..Self::new(value, &self.file, self.line) }
+        Self {
+            key_path: self.key_path.clone(),
+            is_interpolated: self.is_interpolated,
+            ..Self::new(value, &self.file, self.line)
+        }
     }
 
     /// A mapping of scalars at the same location.
@@ -158,6 +165,16 @@ impl Node {
             Value::List(items) => items.is_empty(),
             Value::Map(map) => map.is_empty(),
         }
+    }
+
+    /// Whether the value of a variable has gone into this node or one below it.
+    pub fn has_variable(&self) -> bool {
+        self.is_interpolated
+            || match &self.value {
+                Value::Null | Value::Scalar(_) => false,
+                Value::List(items) => items.iter().any(Self::has_variable),
+                Value::Map(map) => map.values().any(Self::has_variable),
+            }
     }
 
     /// Estimates the memory of a copy.

@@ -1,13 +1,13 @@
 //! Rewrites the short syntaxes as long ones, so that merging and conversion see a single form.
 
+use crate::diagnostics::Diagnostics;
 use crate::error::Result;
-use crate::limits::Budget;
 use crate::node::{Mapping, MergeTag, Node, Value};
 
 /// The options of the short syntax of a tmpfs, most of which the long syntax lacks.
 pub(crate) const TMPFS_OPTIONS_KEY: &str = "x-tmpfs-options";
 
-pub(crate) fn normalize(document: &mut Node, budget: &mut Budget) -> Result<()> {
+pub(crate) fn normalize(document: &mut Node, diagnostics: &mut Diagnostics) -> Result<()> {
     document.map()?;
     for section in ["services", "volumes", "networks", "secrets", "configs"] {
         document.field(section, Node::map)?;
@@ -22,7 +22,7 @@ pub(crate) fn normalize(document: &mut Node, budget: &mut Budget) -> Result<()> 
                 continue;
             }
             node.value = match key.as_str() {
-                "environment" => environment(node, budget)?,
+                "environment" => environment(node, diagnostics)?,
                 "depends_on" => {
                     by_name(node, &[("condition", "service_started"), ("required", "true")])?
                 }
@@ -68,14 +68,17 @@ fn mapping(node: &Node, entry: impl Fn(&Node, &str) -> (String, Node)) -> Result
     }
 }
 
-fn environment(node: &Node, budget: &mut Budget) -> Result<Value> {
+fn environment(node: &Node, diagnostics: &mut Diagnostics) -> Result<Value> {
     let mut map = mapping(node, |item, text| match text.split_once('=') {
         Some((name, value)) => (name.to_owned(), item.with(Value::Scalar(value.to_owned()))),
         None => (text.to_owned(), item.with(Value::Null)),
     })?;
     for (name, entry) in &mut map {
-        if let (Value::Null, Some(inherited)) = (&entry.value, node.file.variables.get(name)) {
-            budget.charge(inherited.len()).map_err(|cause| entry.error(cause))?;
+        if let Value::Null = entry.value
+            && let Some(inherited) = diagnostics.variables.look_up(name, &[&node.file.variables])
+        {
+            diagnostics.budget.charge(inherited.len()).map_err(|cause| entry.error(cause))?;
+            entry.is_interpolated = true;
             entry.value = Value::Scalar(inherited.clone());
         }
     }

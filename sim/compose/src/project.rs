@@ -13,7 +13,7 @@ use crate::mounts::{self, MountReader};
 use crate::network::Networks;
 use crate::node::Node;
 use crate::scalar::boolean;
-use crate::{keys, lifecycle, network, service};
+use crate::{keys, lifecycle, network, service, variables};
 
 type EnabledServices<'a> = IndexMap<&'a str, &'a Node>;
 
@@ -21,11 +21,12 @@ pub(crate) fn convert(
     root: &Node,
     inputs: &ProjectInputs,
     scales: &BTreeMap<String, u32>,
-    mut diagnostics: Diagnostics,
+    diagnostics: &mut Diagnostics,
 ) -> Result<Project> {
-    keys::TOP_LEVEL.check(root, &mut diagnostics);
-    let enabled = diagnostics.recover(enabled_services(root, inputs));
-    let replicas = replicas(&enabled, scales, &mut diagnostics);
+    keys::TOP_LEVEL.check(root, diagnostics);
+    let profiles = diagnostics.variables.look_up("COMPOSE_PROFILES", &[&inputs.variables]);
+    let enabled = diagnostics.recover(enabled_services(root, profiles.map_or("", String::as_str)));
+    let replicas = replicas(&enabled, scales, diagnostics);
     // A service without replicas may have any keys, because that is the way to leave it out.
     let running: Vec<_> =
         enabled.iter().map(|(name, node)| (*name, *node)).filter(|it| replicas[it.0] > 0).collect();
@@ -33,42 +34,46 @@ pub(crate) fn convert(
     let links: Vec<_> = links.flat_map(network::link).collect();
     let networks = Networks { project: &inputs.name, root, services: &running };
     let mut services = Vec::new();
+    let mut keys_with_variables = BTreeMap::new();
     for (name, node) in &running {
-        let mut service = service::convert(&inputs.name, name, node, &mut diagnostics);
+        let mut service = service::convert(&inputs.name, name, node, diagnostics);
         service.replicas = replicas[name];
         service.link_aliases = network::link_aliases(name, &links);
-        let attachments = networks.attachments(name, node, &mut diagnostics);
+        let attachments = networks.attachments(name, node, diagnostics);
         service.networks = diagnostics.recover(attachments);
-        let depends_on = dependencies(node, root, &enabled, &mut diagnostics);
+        let depends_on = dependencies(node, root, &enabled, diagnostics);
         service.depends_on = diagnostics.recover(depends_on);
         service.depends_on.retain(|it| replicas[it.service.as_str()] > 0);
-        service.mounts =
-            MountReader { root, service: name, diagnostics: &mut diagnostics }.read(node);
+        service.mounts = MountReader { root, service: name, diagnostics }.read(node);
         for (item, other, is_read_only) in diagnostics.recover(mounts::volumes_from(node)) {
             if replicas.get(other) == Some(&0) {
                 diagnostics.error(item.error(format!("`{other}` has no replicas")));
             }
             service.volumes_from.push((other.to_owned(), is_read_only));
         }
+        let keys = variables::keys_with_values(&service, node, root);
+        keys_with_variables.insert(service.name.clone(), keys);
         services.push(service);
     }
-    check_static_addresses(&services, &enabled, &mut diagnostics);
+    check_static_addresses(&services, &enabled, diagnostics);
     if let Some(cycle) = dependency_cycle(&services) {
         let message = format!("`depends_on` has the cycle {}; break it", cycle.join(" -> "));
         diagnostics.error(enabled[cycle[0]].error(message));
     }
+    diagnostics.variables.is_complete = true;
     diagnostics.check()?;
     Ok(Project {
         name: inputs.name.clone(),
         directory: inputs.directory.clone(),
         services,
-        unmodelled_keys: diagnostics.unmodelled_keys.into_iter().collect(),
-        notes: diagnostics.notes.into_iter().collect(),
+        unmodelled_keys: diagnostics.unmodelled_keys.iter().cloned().collect(),
+        notes: diagnostics.notes.iter().cloned().collect(),
+        variables: diagnostics.variables.names(),
+        keys_with_variables,
     })
 }
 
-fn enabled_services<'a>(root: &'a Node, inputs: &ProjectInputs) -> Result<EnabledServices<'a>> {
-    let active = inputs.variables.get("COMPOSE_PROFILES").map_or("", String::as_str);
+fn enabled_services<'a>(root: &'a Node, active: &str) -> Result<EnabledServices<'a>> {
     let is_active =
         |profile: &String| active.split(',').map(str::trim).any(|it| it == profile || it == "*");
     let services = root.require("services")?;

@@ -98,6 +98,7 @@ fn environment(service: &Node, diagnostics: &mut Diagnostics) -> BTreeMap<String
         let result = read_env_file(entry, &explicit, &mut variables, diagnostics);
         diagnostics.recover(result);
     }
+    variables.keys().for_each(|name| diagnostics.variables.add_found(name));
     let set = variables.into_iter().chain(explicit).map(|(name, value)| (name, Some(value)));
     set.chain(unset.into_iter().map(|name| (name.clone(), None))).collect()
 }

@@ -10,7 +10,7 @@ use files::file_accesses_after;
 #[cfg(feature = "full")]
 pub(crate) use files::{
     external_programs_hash, find_user_command, images_and_executables_hash, initial_files_contain,
-    is_hidden_from_programs,
+    input_mounts, is_hidden_from_programs,
 };
 use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;

@@ -39,6 +39,8 @@ pub mod library;
 pub mod origin;
 mod preflight;
 mod program_files;
+#[cfg(feature = "full")]
+mod relative_path;
 pub mod replay;
 mod replayer;
 pub mod result;
@@ -48,6 +50,8 @@ pub mod saved_plans;
 pub mod search;
 pub mod seeds;
 mod serve;
+#[cfg(feature = "full")]
+mod services;
 pub mod session;
 pub mod shrink;
 mod signature;

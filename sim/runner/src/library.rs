@@ -15,6 +15,7 @@ mod incidents;
 mod like;
 pub mod machine;
 mod omitted_keys;
+mod references;
 mod suites;
 mod swarms;
 mod variables;
@@ -357,7 +358,7 @@ impl Library {
         full.set("scale", "1");
         if doc.has_table(FULL_SCALE_TABLE) {
             // Report errors in `[full]` even if full scale was not requested.
-            Scenario::read(name, &full, self.registry).map_err(LoadError::Data)?;
+            references::read(name, full.clone(), self.registry)?;
             let model_scale = machine::scalar_value(&doc, "scale").unwrap_or_default();
             for (_, scale) in sets.iter().filter(|(key, _)| key == "scale") {
                 if *scale != "1" && *scale != model_scale {
@@ -374,8 +375,7 @@ impl Library {
         }
         let read = |doc: &TomlDoc| {
             let mut scenario =
-                Scenario::read(name, &here::quote_directories(doc, &directories), self.registry)
-                    .map_err(LoadError::Data)?;
+                references::read(name, here::quote_directories(doc, &directories), self.registry)?;
             variables::reject_unused(&variables, &as_written, &scenario)?;
             if let Some(fix) = scenario.shows.as_mut().and_then(|shows| shows.cure.as_mut()) {
                 prefer_sibling_file(name_or_path, fix);

@@ -57,7 +57,8 @@ pub struct StormConfig {
     pub host_count: u64,
     /// The command for all hosts except the first, if it differs.
     pub other_hosts_command: Option<String>,
-    /// Environment variables, as `NAME=VALUE`.
+    /// Environment variables, as `NAME=VALUE`, or as `NAME` for the value that each run finds in its
+    /// own environment.
     pub env: Vec<String>,
     /// Files to copy onto each disk, as `SOURCE:DESTINATION`.
     pub files_to_copy: Vec<String>,
@@ -235,6 +236,11 @@ impl StormConfig {
             programs::find(&quote_in_setting(&self.command[0])).map_err(Error::invalid_data)?;
         }
         self.placeholder_typo_notes().iter().for_each(|note| session.emit_diagnostic(note));
+        for name in self.split_variables().0.iter().filter(|it| !it.contains('=')) {
+            session.emit_diagnostic(&format!(
+                "note: --env {name}: it is not set, so the program lacks it too\n"
+            ));
+        }
         if self.other_hosts_command.is_some() && self.host_count == 1 {
             session
                 .emit_diagnostic("note: --others has no effect with a single host; add --hosts\n");
@@ -387,6 +393,7 @@ impl StormConfig {
         command.extend_from_slice(&self.command[1..]);
         command.extend(option.into_iter().flatten().map(String::from));
         let files = self.files_to_copy.iter().map(|mapping| paths.file_mapping(mapping));
+        let (variables, passed_names) = self.split_variables();
         let config = Table::new()
             .set("run", Value::words(command))
             .set_some("others", self.other_hosts_command.as_ref().map(|it| paths.command_line(it)))
@@ -394,10 +401,25 @@ impl StormConfig {
                 "previous_run",
                 self.previous_command.as_ref().map(|it| paths.command_line(it)),
             )
-            .set_some("env", Some(Value::words(&self.env)))
+            .set_some("env", Some(Value::words(variables)))
+            .set_some("pass_env", Some(passed_names.join(" ")))
             .set_some("files", Some(Value::words(files)))
             .set("crash_model", self.crash_model.word());
         vec![("cluster.config".into(), self.in_project(config, paths))]
+    }
+
+    /// The words of `env`, and the names in `pass_env`. As in Docker, the last entry for a name counts,
+    /// and a bare name that this process lacks unsets the variable, which is what it does in `env`.
+    fn split_variables(&self) -> (Vec<&str>, Vec<&str>) {
+        let mut variables = Vec::new();
+        let mut passed_names: Vec<&str> = Vec::new();
+        for variable in &self.env {
+            passed_names.retain(|name| variable.split('=').next() != Some(*name));
+            let is_passed = !variable.contains('=') && std::env::var_os(variable).is_some();
+            let list = if is_passed { &mut passed_names } else { &mut variables };
+            list.push(variable);
+        }
+        (variables, passed_names)
     }
 
     /// Adds the keys that accompany each command.

@@ -20,6 +20,7 @@ mod project;
 mod real_machine;
 mod replay;
 mod search;
+mod secrets;
 mod services;
 mod storm_api;
 pub mod syscalls;

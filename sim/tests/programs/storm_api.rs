@@ -12,6 +12,7 @@ fn run_fixture(name: &str, arguments: &[&str]) -> (bool, String) {
         .args(arguments)
         .env("WAVETANK", env!("CARGO_BIN_EXE_wavetank"))
         .env("RUST_BACKTRACE", "0")
+        .env("PASSED_TOKEN", "made-up-token")
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -99,6 +100,15 @@ fn the_saved_scenario_has_the_faults_and_the_setup() {
     }
 }
 
+#[test]
+fn a_variable_is_passed_by_reference() {
+    assert_passes("passes_a_variable", &[]);
+    let name = "programs.storm_api.fixtures.passes_a_variable.toml";
+    let scenario =
+        std::fs::read_to_string(format!("{}/../storms/{name}", env!("CARGO_TARGET_TMPDIR")));
+    assert!(!scenario.unwrap().contains("made-up-token"));
+}
+
 mod fixtures {
     use std::io::{Read, Write};
     use std::time::Duration;
@@ -131,6 +141,13 @@ mod fixtures {
     #[ignore = "a fixture"]
     fn one_storm() {
         storm(1).run();
+    }
+
+    #[test]
+    #[ignore = "a fixture"]
+    fn passes_a_variable() {
+        let server = Storm::new("sh").args(|_| ["-c", "test ${#PASSED_TOKEN} = 13 && sleep 1000"]);
+        shortened(server.client(|_| async {})).option("--env", "PASSED_TOKEN").run();
     }
 
     #[test]

@@ -18,10 +18,15 @@ pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
     }
 }
 
-/// Parses `NAME=VALUE`.
+/// Parses `NAME=VALUE` or `NAME`.
 pub fn parse_env_var(text: &str) -> Result<String, String> {
-    let is_valid = text.split_once('=').is_some_and(|(name, _)| !name.is_empty());
-    is_valid.then(|| text.to_string()).ok_or_else(|| format!("expected NAME=VALUE, got `{text}`"))
+    let is_valid = match text.split_once('=') {
+        Some((name, _)) => !name.is_empty(),
+        None => !text.is_empty() && !text.contains(char::is_whitespace),
+    };
+    is_valid
+        .then(|| text.to_string())
+        .ok_or_else(|| format!("expected NAME=VALUE or NAME, got `{text}`"))
 }
 
 /// Parses the name of a crash model, and lists the names in the help.

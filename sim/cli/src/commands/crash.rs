@@ -62,8 +62,8 @@ pub struct CrashArgs {
     /// The virtual time that the command, and each check, may take. A check that takes longer fails.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_timeout, conflicts_with = "scenario")]
     pub timeout: Duration,
-    /// Set an environment variable for the command and the check (repeatable).
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_env_var, conflicts_with = "scenario")]
+    /// Set an environment variable for the command and the check (repeatable). A NAME alone passes yours.
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = parse_env_var, conflicts_with = "scenario")]
     pub env: Vec<String>,
     /// Write the state of a command's first finding to DIR/1/{data,stdout,stderr}, and so on.
     #[arg(long, value_name = "DIR", conflicts_with = "scenario")]

@@ -122,8 +122,9 @@ pub struct StormArgs {
     /// Spread the built-in clients over all hosts, instead of sending them all to `n1`.
     #[arg(long, conflicts_with = "client")]
     pub spread_clients: bool,
-    /// Set an environment variable for the program (repeatable).
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_env_var)]
+    /// Set an environment variable for the program (repeatable). A NAME alone passes yours, and its value
+    /// is not stored.
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = parse_env_var)]
     pub env: Vec<String>,
     /// Copy a file or directory onto each host's disk before the first boot (repeatable).
     /// DESTINATION is relative to /data; if it is omitted or ends with `/`, the name of SOURCE is

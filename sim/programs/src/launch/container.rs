@@ -113,6 +113,17 @@ impl ImageSettings {
         volumes::shared_names(&self.volumes.0)
     }
 
+    /// The targets of the mounts that only supply a container with data, as secrets and configs do.
+    pub fn input_mounts(&self, directory: &Path) -> Vec<PathBuf> {
+        let is_input = |it: &Volume| match it.source {
+            VolumeSource::Text(_) => true,
+            VolumeSource::Bind(_) => it.is_read_only,
+            VolumeSource::Disk | VolumeSource::Tmpfs => false,
+        };
+        let volumes = self.open(directory).ok().flatten().into_iter().flat_map(|it| it.volumes);
+        volumes.filter(is_input).map(|it| it.target).collect()
+    }
+
     /// Fails if a setting that needs an image has none.
     pub(crate) fn check_unused(&self) -> Result<(), String> {
         match [("user", &self.user), ("group_add", &self.group_add), ("volumes", &self.volumes)]

@@ -14,6 +14,7 @@ mod users;
 mod visibility;
 mod volumes;
 
+use std::env::VarError;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -127,6 +128,16 @@ pub(crate) fn reject_shell_operators(line: &str) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// This process's variable `name`, as `NAME=value`.
+pub(crate) fn own_variable(name: &str) -> Result<String, String> {
+    match std::env::var(name) {
+        Ok(value) => Ok(format!("{name}={value}")),
+        Err(VarError::NotPresent) => Err(format!("set {name} in the environment")),
+        // The error's own text has the value.
+        Err(VarError::NotUnicode(_)) => Err(format!("the value of {name} is not UTF-8")),
+    }
 }
 
 /// A program with its project.
@@ -267,6 +278,18 @@ impl Launch {
         self.program.env.retain(|default| default.split('=').next() != name);
         self.program.env.extend(variable.contains('=').then(|| variable.into()));
         self.program.shown.extend(visibility::directories_of_search_paths(&[variable.into()]));
+    }
+
+    /// Like [`Self::set_variable`], but a bare `NAME` gets this process's value if there is one, as with
+    /// `docker run --env`.
+    #[doc(hidden)]
+    pub fn set_or_pass_variable(&mut self, variable: &str) -> Result<(), String> {
+        if variable.contains('=') || std::env::var_os(variable).is_none() {
+            self.set_variable(variable);
+        } else {
+            self.set_variable(&own_variable(variable)?);
+        }
+        Ok(())
     }
 
     /// Points the Antithesis SDKs at the simulator. An image or a compose file may name a file of its

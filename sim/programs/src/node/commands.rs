@@ -72,7 +72,8 @@ impl Node<'_> {
         launch.keeps_stdin_open = entrypoint.stdin_open && role == Role::Server;
         launch.crash_model = file_system.crash_model;
         launch.ignored_assertions = service.ignored_assertions.clone();
-        for variable in placeholders.split(&config.env.0).unwrap_or_default() {
+        let variables = placeholders.split(&config.env.0).unwrap_or_default();
+        for variable in variables.into_iter().chain(service.passed_variables()?) {
             launch.set_variable(&variable);
         }
         if image.has_image() {

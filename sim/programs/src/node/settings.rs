@@ -12,7 +12,7 @@ use super::entrypoint::EntrypointSettings;
 use super::health::HealthSettings;
 use super::versions::VersionSettings;
 use crate::ProjectSettings;
-use crate::launch::{ImageSettings, files, reject_shell_operators};
+use crate::launch::{ImageSettings, files, own_variable, reject_shell_operators};
 use crate::net::hosts::ExtraHosts;
 
 /// The longest part of a DNS name. Source: RFC 1035.
@@ -86,6 +86,9 @@ host::settings! {
         /// A regular expression for the messages of the program's assertions that do not count, such
         /// as one that declares a disk error unreachable.
         ignored_assertions: LinePattern = "";
+        /// The names of your environment variables that the program gets, separated by spaces. Each
+        /// must be set. Their values are never stored, so use this for secrets.
+        pass_env: Text = "";
     }
 
     /// A host as a service: its names, its start order and its restarts.
@@ -100,7 +103,8 @@ host::settings! {
         networks: Networks = "";
         /// More lines of `/etc/hosts`, as space-separated `NAME=ADDRESS` pairs.
         extra_hosts: ExtraHosts = "";
-        /// What `gethostname` returns, instead of `n1`. It is also an alias.
+        /// What `gethostname` returns, instead of `n1`, or the random name of a re-created container.
+        /// It is also an alias. Placeholders such as `{host}` expand.
         hostname: Text = "";
         /// The groups that the host waits for before it starts, separated by spaces: `GROUP` (until
         /// it is ready), `GROUP:healthy` (the same, unless it is unhealthy first), `GROUP:started`, or `GROUP:completed` (until it has exited with 0).
@@ -188,6 +192,12 @@ impl Setting for Readiness {
 }
 
 impl ServiceSettings {
+    /// The variables of `pass_env`, as `NAME=value`.
+    pub(super) fn passed_variables(&self) -> Result<Vec<String>, String> {
+        let variables = self.pass_env.0.split_whitespace().map(own_variable);
+        variables.collect::<Result<_, _>>().map_err(|why| format!("pass_env: {why}"))
+    }
+
     pub(super) fn sidecar_lines(&self) -> impl Iterator<Item = &str> {
         self.sidecars.0.lines().map(str::trim).filter(|line| !line.is_empty())
     }
@@ -339,6 +349,7 @@ impl Config {
 pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
     let NodeSettings { config, project, file_system, service, roles, supervision, .. } = settings;
     supervision.validate()?;
+    service.passed_variables()?;
     if config.journal == Journal::Posix && file_system.crash_model == CrashModel::Btrfs {
         return Err("`journal = \"posix\"` contradicts `crash_model`; remove `journal`".into());
     }

@@ -85,11 +85,7 @@ fn find_executable(ctx: &Context, program: &Program) -> io::Result<PathBuf> {
     std::env::split_paths(search_path)
         .map(|directory| directory.join(name))
         .find(is_executable)
-        .ok_or_else(|| {
-            io::Error::other(format!(
-                "the image has no program `{name}` on its PATH, {search_path}"
-            ))
-        })
+        .ok_or_else(|| io::Error::other(format!("the image has no program `{name}` on its PATH")))
 }
 
 /// Creates a thread or a process, and returns its id.

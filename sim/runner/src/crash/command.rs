@@ -39,7 +39,7 @@ pub struct CommandTest {
     pub command: Vec<String>,
     /// A shell command that exits with 0 if the files are acceptable.
     pub check: String,
-    /// Environment variables for both, as `NAME=VALUE`.
+    /// Environment variables for both, as `NAME=VALUE`, or as `NAME` for this process's value.
     pub env: Vec<String>,
     /// What a power loss can do.
     pub model: CrashModel,
@@ -116,6 +116,7 @@ impl CommandResult {
             export::write_tree(
                 &state.tree,
                 WORKING_DIRECTORY.as_ref(),
+                &[],
                 &directory.join("data"),
                 &to_real,
             )?;
@@ -218,7 +219,9 @@ impl CommandTest {
         crate::preflight::check_machine()?;
         let mut job = Job::new(line, self.timeout).map_err(Error::usage)?;
         job.launch.crash_model = self.model;
-        self.env.iter().for_each(|variable| job.launch.set_variable(variable));
+        for variable in &self.env {
+            job.launch.set_or_pass_variable(variable).map_err(Error::usage)?;
+        }
         job.launch.redirect_paths_to_copy();
         Ok(job)
     }

@@ -18,6 +18,7 @@ use seed::run::Options;
 use seed::scenario::Scenario;
 
 use crate::error::Error;
+use crate::external_programs::{input_mounts, program_hosts};
 use crate::internal::run_seed_attached;
 use crate::session::Session;
 
@@ -30,16 +31,21 @@ pub fn check_unused(directory: &Path) -> Result<(), Error> {
     }
 }
 
-/// Writes what is below `top` in `tree` to `directory`. `to_real` translates the targets of links.
+/// Writes what is below `top` in `tree` to `directory`, except for the files at `omitted`. `to_real`
+/// translates the targets of links.
 pub(super) fn write_tree(
     tree: &Tree,
     top: &Path,
+    omitted: &[PathBuf],
     directory: &Path,
     to_real: &dyn Fn(&Path) -> PathBuf,
 ) -> Result<(), Error> {
     fs::create_dir_all(directory).map_err(|error| Error::io(directory, &error))?;
     let mut first_paths = BTreeMap::new();
     for (path, number) in tree.walk() {
+        if omitted.contains(&path) && !tree[number].is_directory() {
+            continue;
+        }
         let Some(inside) = path.strip_prefix(top).ok().filter(|it| !it.as_os_str().is_empty())
         else {
             continue;
@@ -86,7 +92,7 @@ fn write_inode(inode: &Inode, path: &Path, to_real: &dyn Fn(&Path) -> PathBuf) -
 }
 
 /// The files of all hosts at the instant at which a run took its snapshot.
-pub struct ClusterFiles(Arc<Probe>);
+pub struct ClusterFiles(Arc<Probe>, Arc<Scenario>);
 
 impl ClusterFiles {
     /// Runs a seed whose options have `look_at`.
@@ -98,7 +104,7 @@ impl ClusterFiles {
         let probe = Arc::<Probe>::default();
         let run =
             run_seed_attached(session, scenario, options, RunObservers::default(), probe.clone())?;
-        Ok((run.outcome, ClusterFiles(probe)))
+        Ok((run.outcome, ClusterFiles(probe, scenario.clone())))
     }
 
     /// Writes the disk of `host` to `directory/HOST`, unless it has no files. With `durable_only`, it
@@ -111,6 +117,13 @@ impl ClusterFiles {
             return Ok(false);
         }
         let tree = if durable_only { &files.durable } else { cached.tree() };
-        write_tree(tree, Path::new("/"), &directory.join(host), &Path::to_path_buf).map(|()| true)
+        // Secrets are among these. A disk that containers share has the root of each under its name.
+        let mut omitted = input_mounts(&self.1, host);
+        for other in program_hosts(&self.1) {
+            let targets = input_mounts(&self.1, &other).into_iter();
+            omitted.extend(targets.map(|it| format!("/{other}{}", it.display()).into()));
+        }
+        write_tree(tree, Path::new("/"), &omitted, &directory.join(host), &Path::to_path_buf)
+            .map(|()| true)
     }
 }

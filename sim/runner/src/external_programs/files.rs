@@ -135,6 +135,13 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     has_external_programs(scenario).then(|| short_hash(hashes.as_bytes()))
 }
 
+/// See [`ImageSettings::input_mounts`].
+pub(crate) fn input_mounts(scenario: &Scenario, host: &str) -> Vec<PathBuf> {
+    let params = seed::internal::settings_of_host(scenario, host);
+    let directory = settings_in::<ProjectSettings>(&params).directory().unwrap_or_default();
+    settings_in::<ImageSettings>(&params).input_mounts(&directory)
+}
+
 /// The accesses of this process's programs to real files, apart from the first `count`.
 pub(super) fn file_accesses_after(count: usize) -> FileAccesses {
     let convert = |access| match access {

@@ -57,6 +57,8 @@ fn sections(doc: &TomlDoc, table: &str) -> Vec<String> {
         }
         // These do not affect a run.
         "ci" | "claim" | "incident" | "tune" => Vec::new(),
+        // `storm` writes this one, which the loader consumes.
+        "compose" => Vec::new(),
         _ => vec![table.to_string()],
     }
 }

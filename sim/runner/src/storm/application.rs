@@ -2,30 +2,26 @@
 //! for each replica.
 
 mod health;
-mod mounts;
 mod stock;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use compose::{Condition, Healthcheck, Project, Restart, Service};
+use compose::{Condition, Healthcheck, Project, Restart, Service, VariableNames};
 use filesystem::CrashModel;
-use host::internal::addresses::{Attachment, Networks};
-use host::internal::quote_in_setting;
-use host::settings::{Setting, Text};
+use host::settings::Text;
 use programs::internal::{Image, ImageSettings};
 
-use super::paths::{ProjectPaths, path_from};
+use super::paths::ProjectPaths;
 use crate::builder::{Table, Value};
 use crate::error::Error;
+use crate::relative_path::path_from;
+use crate::services::{self, Images, REFERENCE, TextSetting, mounts};
 use crate::session::Session;
 
 const HOSTS_MAX: u64 = 64;
-const DNS_LABEL_BYTES_MAX: usize = 63;
-/// The placeholders that a group cannot be named after.
-const RESERVED_NAMES: [&str; 5] = ["here", "host", "hosts", "id", "peers"];
 /// The time to start for services that do not report their health.
 const BOOT_WITHOUT_HEALTHCHECK: Duration = Duration::from_secs(5);
 /// The time to start, besides what the health checks allow.
@@ -37,6 +33,9 @@ const SETTING_DURATION_MAX: Duration = Duration::from_secs(3600);
 pub(super) struct Application {
     /// The health checks and ports of its services include those of their images.
     project: Project,
+    /// The arguments of `--compose`, relative to the project's directory.
+    files: Vec<String>,
+    scales: BTreeMap<String, u32>,
     /// The names of the services that have commands of a test template.
     test_services: Vec<String>,
     /// The names of the services that the user only depends on.
@@ -48,18 +47,13 @@ pub(super) struct Application {
     previous_images: BTreeMap<String, String>,
 }
 
-/// The image of each service.
-type Images = BTreeMap<String, Arc<Image>>;
-
 impl Application {
     pub fn load(
         session: &Session,
         files: &[PathBuf],
         scales: &BTreeMap<String, u32>,
     ) -> Result<Application, Error> {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let mut project = compose::load(files, &variables.collect(), scales)
+        let mut project = compose::load(files, &services::environment(), scales)
             .map_err(|error| Error::invalid_data(error.to_string()))?;
         project.directory = project
             .directory
@@ -70,7 +64,10 @@ impl Application {
             project.notes.push(format!("these compose keys are not modelled: {keys}"));
         }
         project.notes.iter().for_each(|note| session.emit_diagnostic(&format!("note: {note}\n")));
+        let files = files.iter().map(|file| locate(&project.directory, file));
         let mut application = Application {
+            files: files.collect::<Result<_, _>>()?,
+            scales: scales.clone(),
             project,
             test_services: Vec::new(),
             third_party_services: Vec::new(),
@@ -359,8 +356,8 @@ impl Application {
             .note("Longer than the 30 s for which a JVM caches an address.")
     }
 
-    /// The tables below `[cluster]`, with their keys. A service that has `client_port` becomes `n1`,
-    /// which the built-in clients use.
+    /// The tables below `[cluster]`, and `[compose]`, with their keys. A service that has `client_port`
+    /// becomes `n1`, which the built-in clients use.
     pub fn cluster_tables(
         &self,
         paths: &ProjectPaths,
@@ -387,26 +384,41 @@ impl Application {
             let key = format!("cluster.group.{}", self.group_name(&service.name));
             tables.push((key, self.group(service, hosts)));
         }
+        let mut settings = self.project.services.iter().flat_map(|it| self.text_settings(it));
+        if settings.any(|it| it.has_variable) {
+            tables.push(("compose".into(), self.compose_table()));
+        }
         tables
     }
 
+    /// What it takes to load the project again.
+    fn compose_table(&self) -> Table {
+        let list = |names: Vec<String>| (!names.is_empty()).then(|| Value::list(names));
+        let VariableNames { set, unset } = self.project.variables.clone();
+        let scales = self.scales.iter().map(|(name, count)| format!("{name}={count}"));
+        // A saved scenario runs from any directory.
+        let pwd = std::env::var_os("PWD").filter(|_| set.contains("PWD"));
+        let pwd = pwd.and_then(|it| locate(&self.project.directory, it.as_ref()).ok());
+        Table::new()
+            .heading(&format!(
+                "Settings with the value of a variable are {REFERENCE}, and are read at each run."
+            ))
+            .set("files", Value::list(self.files.clone()))
+            .set("name", self.name())
+            .set_some("scale", list(scales.collect()))
+            .set_some("variables", list(Vec::from_iter(set)))
+            .set_some("unset", list(Vec::from_iter(unset)))
+            .set_some("pwd", pwd)
+    }
+
+    /// Those that differ from the default.
+    fn text_settings(&self, service: &Service) -> impl Iterator<Item = TextSetting> {
+        let settings =
+            services::text_settings(&self.project, service, &self.volumes[&service.name]);
+        settings.into_iter().filter(|it| !it.text.is_empty())
+    }
+
     fn group(&self, service: &Service, hosts: Vec<String>) -> Table {
-        let line =
-            |words: &[String]| Vec::from_iter(words.iter().map(|it| self.quote(it))).join(" ");
-        // Docker uses the image's entrypoint unless it is replaced, even by nothing.
-        let entrypoint = service.entrypoint.as_deref();
-        let entrypoint =
-            entrypoint.map(|words| if words.is_empty() { "''".into() } else { line(words) });
-        let variable = |(name, value): (&String, &Option<String>)| {
-            value.as_ref().map_or(name.clone(), |value| format!("{name}={value}"))
-        };
-        let variables: Vec<_> = service.environment.iter().map(variable).collect();
-        let extra_hosts =
-            service.extra_hosts.iter().map(|(name, address)| format!("{name}={address}"));
-        let ready = match &service.healthcheck {
-            Healthcheck::Command(words) => Some(format!("command:{}", line(words))),
-            _ => None,
-        };
         let restart = match service.restart {
             Restart::No => "no".into(),
             Restart::OnFailure(None) => "on-failure".into(),
@@ -414,47 +426,23 @@ impl Application {
             Restart::Always => "always".into(),
         };
         let limited = |time: Option<Duration>| time.map(|it| it.min(SETTING_DURATION_MAX));
+        let stored =
+            |it: TextSetting| (it.key, if it.has_variable { REFERENCE.into() } else { it.text });
         Table::new()
             .set("hosts", Value::list(hosts))
-            .set_some("image", Some(service.image.as_str()))
+            .set_all(self.text_settings(service).map(stored))
             .set_some("previous_image", self.previous_images.get(&service.name).map(String::as_str))
-            .set_some("entrypoint", entrypoint)
-            .set_some("run", service.command.as_deref().map(line))
-            .set_some("env", Some(line(&variables)))
-            .set_some("user", service.user.as_deref())
-            .set_some("group_add", Some(service.added_groups.join(" ")))
-            .set_some("folder", service.working_dir.as_deref())
-            .set_some("volumes", self.volumes.get(&service.name).map(String::as_str))
-            .set_some("hostname", service.hostname.as_deref())
-            .set_some("aliases", Some(self.aliases(service).join(" ")))
-            .set("networks", networks(service).show())
-            .set_some("extra_hosts", Some(extra_hosts.collect::<Vec<_>>().join(" ")))
             .set_some("depends_on", Some(self.dependencies(service)))
-            .set_some("ready", ready)
             .set_all(health::settings(service))
             .set("restart", restart)
             .set_some("stdin_open", service.keeps_stdin_open.then_some("on"))
             .set_some("pid_1", service.init.then_some("off"))
-            .set_some("stop_signal", service.stop_signal.as_deref())
             .set_some("stop_grace_period", limited(service.stop_grace_period))
             .set_some("fault_free", self.is_test_client(service).then_some("on"))
             .set_some(
                 "third_party",
                 self.third_party_services.contains(&service.name).then_some("on"),
             )
-    }
-
-    /// The names that resolve to the service on all of its networks, besides that of its group.
-    fn aliases(&self, service: &Service) -> Vec<String> {
-        let own = Some(service.name.clone()).filter(|name| self.group_name(name) != *name);
-        let replica = format!("{}-{}-{{#}}", self.name(), service.name);
-        let container = service.container_name.clone().unwrap_or(replica);
-        // Docker accepts such a name, but no resolver can ask for it.
-        let is_label = |it: &str| (1..=DNS_LABEL_BYTES_MAX).contains(&it.len());
-        let mut aliases = service.link_aliases.clone();
-        aliases.extend(own.into_iter().chain([container]));
-        aliases.retain(|name| name.split('.').all(is_label));
-        aliases
     }
 
     fn dependencies(&self, service: &Service) -> Value {
@@ -484,43 +472,17 @@ impl Application {
     }
 
     fn group_name(&self, service: &str) -> String {
-        let mut name = service.replace('.', "_");
-        while RESERVED_NAMES.contains(&name.as_str()) || name != service && self.has_service(&name)
-        {
-            name.push('_');
-        }
-        name
-    }
-
-    /// Quotes a word so that nothing in it is taken for a placeholder.
-    fn quote(&self, word: &str) -> String {
-        let is_name = |text: &str| {
-            let (list, _port) = text.split_once(':').unwrap_or((text, ""));
-            ["id", "host"].contains(&text)
-                || ["hosts", "peers"].contains(&list)
-                || self.project.services.iter().any(|it| self.group_name(&it.name) == list)
-        };
-        let quoted = quote_in_setting(word);
-        let mut parts = quoted.split('{');
-        let start = parts.next().unwrap_or_default().to_string();
-        parts.fold(start, |text, part| {
-            let content = part.split('}').next().unwrap_or_default();
-            // The second kind is expanded before the line is split, so an empty quote disarms it.
-            let escape = match content {
-                _ if is_name(content.trim_start_matches('=')) && part.contains('}') => "=",
-                _ if content == "here" || content.contains('|') => "''",
-                _ => "",
-            };
-            format!("{text}{{{escape}{part}")
-        })
+        services::group_name(&self.project, service)
     }
 }
 
-fn networks(service: &Service) -> Networks {
-    let convert = |it: &compose::Attachment| Attachment {
-        network: it.network.replace([' ', ':'], "_"),
-        aliases: it.aliases.clone(),
-        address: it.address,
+/// `path` as seen from `directory`. A file that is a link stays one, because its directory is the
+/// project's.
+fn locate(directory: &Path, path: &Path) -> Result<String, Error> {
+    let real = match path.file_name().filter(|_| !path.is_dir()) {
+        Some(name) => path.with_file_name(".").canonicalize().map(|it| it.join(name)),
+        None => path.canonicalize(),
     };
-    Networks(service.networks.iter().map(convert).collect())
+    let real = real.map_err(|error| Error::io(path, &error))?;
+    Ok(path_from(directory, &real).display().to_string())
 }

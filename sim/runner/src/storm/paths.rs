@@ -9,6 +9,7 @@ use host::internal::quote_in_setting;
 
 use crate::builder::join_words;
 use crate::error::Error;
+use crate::relative_path::{is_system_directory, path_from};
 
 /// How much of a script the kernel reads for its `#!` line. Source: execve(2).
 const SHEBANG_BYTES_MAX: u64 = 256;
@@ -85,29 +86,6 @@ impl ProjectPaths {
     fn contains(&self, path: &Path) -> bool {
         path.starts_with(&self.project) && !is_system_directory(&self.project)
     }
-}
-
-/// Returns `target` relative to `base` if the two move together: one contains the other, or both
-/// are in one checkout. Otherwise returns the absolute path.
-pub(super) fn path_from(base: &Path, target: &Path) -> PathBuf {
-    let common = base.ancestors().enumerate().find(|(_, ancestor)| target.starts_with(ancestor));
-    let Some((levels_up, common)) = common else { return target.into() };
-    let home = std::env::home_dir();
-    let is_checkout = |directory: &Path| {
-        [".git", ".hg", ".jj"].iter().any(|name| directory.join(name).exists())
-            && Some(directory) != home.as_deref()
-    };
-    let is_nested = common == base || common == target;
-    if is_system_directory(common) || !(is_nested || common.ancestors().any(is_checkout)) {
-        return target.into();
-    }
-    let start: PathBuf =
-        if levels_up == 0 { ".".into() } else { vec![".."; levels_up].iter().collect() };
-    start.join(target.strip_prefix(common).unwrap_or(target))
-}
-
-fn is_system_directory(directory: &Path) -> bool {
-    ["/usr/bin", "/usr/local/bin"].iter().any(|system| Path::new(system).starts_with(directory))
 }
 
 fn is_in_virtualenv(executable: &Path) -> bool {

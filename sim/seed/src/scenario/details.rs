@@ -148,6 +148,18 @@ pub fn with_placements(scenario: &Scenario, placements: Vec<Placement>) -> Scena
     scenario.clone().with_details(Details { records_sites: true, placements, ..details })
 }
 
+/// Replaces the effective values of some keys, which is what reports and hashes see. Runs keep the
+/// values that were read.
+pub fn with_shown_values(mut scenario: Scenario, values: &BTreeMap<String, String>) -> Scenario {
+    let details = Details::clone(&scenario.details());
+    for setting in &mut scenario.effective {
+        if let Some(value) = values.get(&setting.key) {
+            setting.value.clone_from(value);
+        }
+    }
+    scenario.with_details(details)
+}
+
 /// A copy of `scenario` with another final fault.
 pub fn with_final_fault(scenario: &Scenario, fault: FinalFault) -> Scenario {
     let details = Details::clone(&scenario.details());
@@ -233,6 +245,16 @@ pub fn node_settings(scenario: &Scenario) -> Vec<Params> {
         }
     }
     all
+}
+
+/// The settings of the node on `host`, apart from those that a seed picks.
+pub fn settings_of_host(scenario: &Scenario, host: &str) -> Params {
+    scenario
+        .config
+        .clone()
+        .into_iter()
+        .chain(scenario.details().names.group_settings(host))
+        .collect()
 }
 
 /// The settings of each workload, in enough variants to include every value in `[vars]`.

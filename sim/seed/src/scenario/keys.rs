@@ -34,6 +34,7 @@ pub fn table_schemas() -> Vec<TableSchema> {
         ("limits", Limits::fields(), &[]),
         ("claim", Vec::new(), CLAIM_KEY_DOCS),
         ("tune", Vec::new(), TUNE_KEY_DOCS),
+        ("compose", Vec::new(), COMPOSE_KEY_DOCS),
     ];
     let schema = |(table, mut fields, docs): (&'static str, Vec<SettingField>, KeyDocs)| {
         fields.extend(docs.iter().map(|&(name, kind, about)| field(name, kind, about)));
@@ -120,6 +121,27 @@ const WORKLOAD_KEY_DOCS: KeyDocs = &[
          time. Off by default.",
     ),
 ];
+const COMPOSE_KEY_DOCS: KeyDocs = &[
+    (
+        "files",
+        "list of paths",
+        "The compose files that supply `{from compose}` in the settings of groups, relative to `project`. `storm --compose` writes this table.",
+    ),
+    ("name", "text", "The name of the compose project."),
+    ("scale", "list of SERVICE=COUNT", "The values of `--scale`."),
+    (
+        "variables",
+        "list of names",
+        "The variables that a run must find in the environment, `.env` or an `env_file`.",
+    ),
+    (
+        "unset",
+        "list of names",
+        "The variables that count as not set, even on a machine that has them.",
+    ),
+    ("pwd", "path", "The value of `$PWD` in the compose files, relative to `project`."),
+];
+
 const TUNE_KEY_DOCS: KeyDocs = &[
     (
         "choose",

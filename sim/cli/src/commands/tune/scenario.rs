@@ -17,7 +17,7 @@ use tune::settings::{
 use tune::timeouts::TolerableFault;
 
 use super::{INTERRUPTED_MESSAGE, TuneArgs, TuneFormat};
-use crate::args::{parse_memory_limit, setting};
+use crate::args::{parse_env_var, parse_memory_limit, setting};
 use crate::commands::storm::ProtocolArg;
 
 const DEFAULT_SEEDS: Range<u64> = 0..10;
@@ -76,6 +76,10 @@ pub struct ScenarioArgs {
     /// The port that the program listens on [default: inferred, as for `storm`].
     #[arg(long, requires = "command", conflicts_with = "scenario", help_heading = COMMAND_HEADING)]
     port: Option<u16>,
+    /// An environment variable for the program, as for `storm` (repeatable).
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = parse_env_var)]
+    #[arg(requires = "command", conflicts_with = "scenario", help_heading = COMMAND_HEADING)]
+    env: Vec<String>,
     /// Instead of a scenario, a program and its arguments, as for `storm`. {NAME} in them is a
     /// variable if --set gives it a value.
     #[arg(last = true, value_name = "COMMAND")]
@@ -99,6 +103,7 @@ impl ScenarioArgs {
         storm.client_command = self.client.clone();
         storm.protocol = self.speaks.map(ClientProtocol::from);
         storm.port = self.port;
+        storm.env = self.env.clone();
         storm.final_fault_only = true;
         let longest = args.survive.iter().map(TolerableFault::duration).max().unwrap_or_default();
         storm.load_duration = storm.load_duration.max(LOAD_PER_DISRUPTION * longest);

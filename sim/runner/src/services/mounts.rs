@@ -9,14 +9,14 @@ use programs::internal::{Image, NodeKind, escape_option};
 
 use super::Images;
 use crate::builder::join_words;
-use crate::storm::paths::path_from;
+use crate::relative_path::path_from;
 
 /// Source: `DefaultShmSize` in moby's daemon/config.
 const SHM_BYTES: u64 = 64 << 20;
 const SHM_TARGET: &str = "/dev/shm";
 
 /// Whether the mount is there to keep what a service writes.
-pub(super) fn is_meant_to_last(mount: &Mount) -> bool {
+pub(crate) fn is_meant_to_last(mount: &Mount) -> bool {
     match &mount.source {
         MountSource::Volume { .. } => !mount.is_read_only,
         // A directory with files in it is more often the source code or the configuration.
@@ -30,7 +30,7 @@ pub(super) fn is_meant_to_last(mount: &Mount) -> bool {
 }
 
 /// The setting of each service, by name.
-pub(super) fn settings(
+pub(crate) fn settings(
     project: &Project,
     images: &Images,
     previous_images: &BTreeMap<String, String>,

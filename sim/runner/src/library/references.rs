@@ -1,0 +1,43 @@
+//! The settings whose values are not in the scenario, because they may be secrets: `pass_env`, and
+//! those that `[compose]` supplies. A run gets the values. What is shown or stored gets only their
+//! hashes, so that results are stale once a value changes.
+
+#[cfg(feature = "full")]
+mod compose;
+
+use std::collections::BTreeMap;
+
+use seed::doc::TomlDoc;
+use seed::registry::Registry;
+use seed::scenario::Scenario;
+
+use super::LoadError;
+use crate::hash::short_hash;
+
+/// Like [`Scenario::read`], with the references resolved.
+pub(super) fn read(name: &str, doc: TomlDoc, registry: &Registry) -> Result<Scenario, LoadError> {
+    #[cfg(feature = "full")]
+    let (doc, references) = compose::resolve(doc)?;
+    #[cfg(not(feature = "full"))]
+    let references = BTreeMap::<String, String>::new();
+    let scenario = Scenario::read(name, &doc, registry).map_err(LoadError::Data)?;
+    let mut shown = BTreeMap::new();
+    for setting in &scenario.effective {
+        let is_passed = setting.key.starts_with("cluster.") && setting.key.ends_with(".pass_env");
+        let (reference, values) = match references.get(&setting.key) {
+            Some(reference) => (reference, setting.value.clone()),
+            None if is_passed && !setting.value.is_empty() => {
+                let values = setting.value.split_whitespace().map(std::env::var_os);
+                (&setting.value, format!("{:?}", Vec::from_iter(values)))
+            }
+            None => continue,
+        };
+        let hash = short_hash(values.as_bytes());
+        shown.insert(setting.key.clone(), format!("{reference} (hash {hash})"));
+    }
+    Ok(if shown.is_empty() {
+        scenario
+    } else {
+        seed::internal::with_shown_values(scenario, &shown)
+    })
+}

@@ -1,0 +1,26 @@
+//! Paths that stay valid in another checkout.
+
+use std::path::{Path, PathBuf};
+
+/// Returns `target` relative to `base` if the two move together: one contains the other, or both
+/// are in one checkout. Otherwise returns the absolute path.
+pub(crate) fn path_from(base: &Path, target: &Path) -> PathBuf {
+    let common = base.ancestors().enumerate().find(|(_, ancestor)| target.starts_with(ancestor));
+    let Some((levels_up, common)) = common else { return target.into() };
+    let home = std::env::home_dir();
+    let is_checkout = |directory: &Path| {
+        [".git", ".hg", ".jj"].iter().any(|name| directory.join(name).exists())
+            && Some(directory) != home.as_deref()
+    };
+    let is_nested = common == base || common == target;
+    if is_system_directory(common) || !(is_nested || common.ancestors().any(is_checkout)) {
+        return target.into();
+    }
+    let start: PathBuf =
+        if levels_up == 0 { ".".into() } else { vec![".."; levels_up].iter().collect() };
+    start.join(target.strip_prefix(common).unwrap_or(target))
+}
+
+pub(crate) fn is_system_directory(directory: &Path) -> bool {
+    ["/usr/bin", "/usr/local/bin"].iter().any(|system| Path::new(system).starts_with(directory))
+}
