@@ -28,8 +28,8 @@ copy() {
 # copy_libraries LAYER: adds the shared libraries that a layer needs and the base lacks.
 copy_libraries() {
     local library
-    # ldd fails on scripts and static binaries.
-    { find "$work/$1" -type f \( -executable -o -name '*.so' \) -exec ldd {} + 2> /dev/null || true; } |
+    # ldd fails on scripts and static binaries. It must find Debian's libraries, not those of another compiler.
+    { LD_LIBRARY_PATH=/lib/x86_64-linux-gnu find "$work/$1" -type f \( -executable -o -name '*.so' \) -exec ldd {} + 2> /dev/null || true; } |
         sed -nE 's|.*\s(/usr)?(/lib\S+) \(0x.*|usr\2|p' | sort -u |
         while read -r library; do
             [ -e "$work/base/$library" ] || copy "$1" "$library"
