@@ -116,6 +116,7 @@ pub mod internal {
     pub use crate::node::node_with_controller;
     pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
     pub use crate::tracer::affinity::declare_only_builtin_code;
+    pub use crate::tracer::instructions::cpu_name;
     pub use crate::tracer::preflight::check_machine;
     pub use crate::tracer::real_memory::limit_memory_of_programs;
 }

@@ -14,14 +14,14 @@ use std::rc::Rc;
 
 use super::futex_release::FutexRelease;
 use super::loader::{self, Interpreter};
-use super::{AddressSpace, Image, Thread, exit};
-use crate::abi::{AccessMode, Errno, PrctlOption, Ptr, Resource, Signal, SysResult, WaitStatus};
+use super::{AddressSpace, Image, Thread, auxiliary_vector, exit};
+use crate::abi::{AccessMode, Errno, PrctlOption, Resource, Signal, SysResult, WaitStatus};
 use crate::context::Context;
 use crate::fd::OpenFile;
 use crate::launch::Shebang;
 use crate::sched::Watchdog;
 use crate::tracer::vdso::{SCRATCH_BYTES, SimulatorPages};
-use crate::tracer::{Memory, Resume, Tracee, confined, maps, real_memory, scan_file};
+use crate::tracer::{Placement, Resume, confined, maps, real_memory, scan_file};
 use crate::vfs::path::{self, Entry, Place};
 use crate::vfs::{copy_to_memory_file, path_for_tracees};
 
@@ -187,36 +187,17 @@ fn prepare_new_program(
     interpreter: Option<&Interpreter>,
 ) -> SysResult {
     let process = &thread.process;
+    let stack_limit = process.limits.borrow().soft(Resource::RLIMIT_STACK);
     if confined::is_confined() {
-        confined::relocate(&thread.tracee, process.limits.borrow().soft(Resource::RLIMIT_STACK))?;
+        confined::relocate(&thread.tracee, stack_limit)?;
     }
-    let memory = process.memory();
-    let ids = ctx.credentials();
-    let mut vdso = None;
-    for (kind, value_address, value) in auxiliary_vector(&thread.tracee, process.image().env.len())?
-    {
-        match kind {
-            libc::AT_RANDOM => memory.write_bytes(value, &process.random_bytes(16))?,
-            libc::AT_EXECFN => {
-                let len = memory.read_c_string(value, libc::PATH_MAX as usize)?.len();
-                let mut path = process.image().path.clone().into_bytes();
-                path.resize(len, 0);
-                memory.write_bytes(value, &path)?;
-            }
-            libc::AT_UID => memory.write(value_address, ids.user.real.into())?,
-            libc::AT_EUID => memory.write(value_address, ids.user.effective.into())?,
-            libc::AT_GID => memory.write(value_address, ids.group.real.into())?,
-            libc::AT_EGID => memory.write(value_address, ids.group.effective.into())?,
-            libc::AT_SECURE if ids.is_set_id() => memory.write(value_address, 1)?,
-            libc::AT_SYSINFO_EHDR => vdso = Some(value),
-            _ => {}
-        }
-    }
-    let pages = SimulatorPages::install(&thread.tracee, vdso.ok_or(Errno::ENOEXEC)?)?;
-    let space = AddressSpace::new(process.pid.into(), pages);
+    thread.tracee.set_placement(Placement::new(stack_limit));
+    let vdso = auxiliary_vector::rewrite(thread, &ctx.credentials())?;
     // The kernel has mapped the executable and the dynamic loader.
-    let mappings = maps::read(process.host_pid).into_iter();
-    for code in mappings.filter(maps::Mapping::is_executable) {
+    let mappings = maps::read(process.host_pid);
+    let pages = SimulatorPages::install(&thread.tracee, vdso, &mappings)?;
+    let space = AddressSpace::new(process.pid.into(), pages);
+    for code in mappings.into_iter().filter(maps::Mapping::is_executable) {
         let scan = match interpreter {
             _ if code.is_file() => scan_file(Path::new(&code.name)),
             Some(it) if code.name.contains(maps::INTERPRETER_COPY) => scan_file(&it.real_path),
@@ -228,22 +209,4 @@ fn prepare_new_program(
     process.address_space.replace(Rc::new(space));
     ctx.machine.vfs.locks.changes.notify();
     Watchdog::start_timer(thread)
-}
-
-/// The auxiliary vector of a new program, as types, addresses of values, and values. On the stack
-/// it follows `argc` and the null-terminated arrays of arguments and environment variables.
-fn auxiliary_vector(tracee: &Tracee, env_count: usize) -> SysResult<Vec<(u64, Ptr<u64>, u64)>> {
-    let memory = Memory(tracee.host_tid);
-    let stack = Ptr::<u64>::new(tracee.registers()?.rsp);
-    let argc = memory.read(stack)? as usize;
-    let mut next = stack.element(1 + (argc + 1) + (env_count + 1));
-    let mut entries = Vec::new();
-    loop {
-        let [kind, value] = memory.read(Ptr::<[u64; 2]>::new(next.address))?;
-        if kind == libc::AT_NULL {
-            return Ok(entries);
-        }
-        entries.push((kind, next.element(1), value));
-        next = next.element(2);
-    }
 }

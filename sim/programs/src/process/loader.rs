@@ -4,6 +4,9 @@
 //! real one. It therefore gets a copy of the executable whose `PT_INTERP` has the real path of the
 //! simulated host's interpreter. That path is appended to the file and never mapped, so the program
 //! still finds the original one in its memory.
+//!
+//! A static PIE runs from a copy too. The kernel loads it among the other mappings, at an address that
+//! would depend on the real file system.
 
 use std::collections::VecDeque;
 use std::ffi::{CStr, OsStr};
@@ -15,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::Mutex;
-use object::elf::{FileHeader64, PT_INTERP, ProgramHeader64};
+use object::elf::{ET_DYN, FileHeader64, PT_INTERP, ProgramHeader64};
 use object::{LittleEndian as LE, pod};
 
 use super::exec::open_executable;
@@ -56,7 +59,9 @@ struct InterpreterSegment {
 
 /// Prepares the ELF file at `place`, for which [`open_executable`] has returned `file`.
 pub fn prepare(ctx: &Context, place: &Place, file: File) -> SysResult<Executable> {
-    let interpreter = match read_interpreter(&file) {
+    let named = read_interpreter(&file);
+    let is_static_pie = named.is_none() && is_position_independent(&file);
+    let interpreter = match named {
         Some((segment, path)) => find_interpreter(ctx, segment, &path)?,
         // The real kernel accepts other classes too, whose interpreter would be the real machine's.
         None if ctx.machine.vfs.container.is_some() && !is_64_bit(&file) => {
@@ -66,7 +71,9 @@ pub fn prepare(ctx: &Context, place: &Place, file: File) -> SysResult<Executable
     };
     let copy = match &interpreter {
         _ if place.entry.node().is_some() => Arc::new(redirect(file, interpreter.as_ref())?),
-        None if ctx.machine.vfs.container.is_none() => return Ok(Executable::default()),
+        None if ctx.machine.vfs.container.is_none() && !is_static_pie => {
+            return Ok(Executable::default());
+        }
         Some(Interpreter { copy: Some(_), .. }) => {
             Arc::new(redirect(copy_of(&file)?, interpreter.as_ref())?)
         }
@@ -82,6 +89,11 @@ fn read_at(file: &File, offset: u64, len: usize) -> Option<Vec<u8>> {
 
 fn is_64_bit(file: &File) -> bool {
     read_at(file, 0, 5).is_some_and(|start| start == b"\x7fELF\x02")
+}
+
+fn is_position_independent(file: &File) -> bool {
+    let start = read_at(file, 0, size_of::<FileHeader64<LE>>()).unwrap_or_default();
+    pod::from_bytes::<FileHeader64<LE>>(&start).is_ok_and(|(elf, _)| elf.e_type.get(LE) == ET_DYN)
 }
 
 fn read_interpreter(file: &File) -> Option<(InterpreterSegment, PathBuf)> {

@@ -2,6 +2,7 @@
 //! kernel gives them pids and tids that are the same in every run.
 
 mod address_space;
+mod auxiliary_vector;
 pub mod credentials;
 pub mod exec;
 pub mod exit;

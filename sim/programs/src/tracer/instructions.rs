@@ -134,16 +134,18 @@ impl Trap {
     }
 }
 
-/// The real CPU's answer, without the identity of the core. It also hides `rdrand`, `rdseed` and
-/// `rdpid`, so that generated code does not use them. Source: Intel SDM volume 2A, "CPUID"; AMD APM
-/// volume 3, appendix E.
+/// The real CPU's answer, without the identity of the core and the number of cores. It also hides
+/// `rdrand`, `rdseed` and `rdpid`, so that generated code does not use them. Source: Intel SDM volume
+/// 2A, "CPUID"; AMD APM volume 3, appendix E.
 fn stable_cpuid(leaf: u32, subleaf: u32) -> CpuidResult {
     let mut result = __cpuid_count(leaf, subleaf);
     match (leaf, subleaf) {
         (1, _) => {
-            const APIC_ID: u32 = 0xff << 24;
+            const APIC_ID_AND_COUNT: u32 = 0xffff << 16;
+            const HAS_SEVERAL_THREADS: u32 = 1 << 28;
             const RDRAND: u32 = 1 << 30;
-            result.ebx &= !APIC_ID;
+            result.ebx = result.ebx & !APIC_ID_AND_COUNT | 1 << 16;
+            result.edx &= !HAS_SEVERAL_THREADS;
             result.ecx &= !RDRAND;
         }
         (7, 0) => {
@@ -152,19 +154,35 @@ fn stable_cpuid(leaf: u32, subleaf: u32) -> CpuidResult {
             result.ebx &= !RDSEED;
             result.ecx &= !RDPID;
         }
-        // The topology leaves have the x2APIC id in edx.
-        (0xb | 0x1f | 0x8000_0026, _) => result.edx = 0,
+        // The numbers of the cores, and of the threads that share a cache.
+        (4 | 0x8000_001d, _) => result.eax &= (1 << 14) - 1,
+        (0x8000_0008, _) => result.ecx &= !0xf0ff,
+        // Each level of the topology has one thread, with the id 0.
+        (0xb | 0x1f | 0x8000_0026, _) => {
+            result.eax &= !0x1f;
+            result.ebx = (result.ebx & 0xffff).min(1);
+            result.edx = 0;
+        }
         // The kind of core in a hybrid CPU.
         (0x1a, _) => result.eax = 0,
-        // The ids of the thread, the core and the node.
-        (0x8000_001e, _) => {
-            result.eax = 0;
-            result.ebx &= !0xff;
-            result.ecx &= !0xff;
-        }
+        // The ids and numbers of threads, cores and nodes.
+        (0x8000_001e, _) => [result.eax, result.ebx, result.ecx] = [0; 3],
         _ => {}
     }
     result
+}
+
+/// The vendor of the real CPU, and a hash of its model and features as programs see them.
+pub fn cpu_name() -> String {
+    let words = |it: CpuidResult| [it.eax, it.ebx, it.ecx, it.edx];
+    let [_, first, third, second] = words(stable_cpuid(0, 0));
+    let vendor = [first, second, third].map(u32::to_le_bytes).concat();
+    let vendor: String =
+        vendor.into_iter().map(char::from).filter(char::is_ascii_alphanumeric).collect();
+    // The last register of leaf 7 has mitigations, which change with the microcode.
+    let features = [&words(stable_cpuid(1, 0))[..], &words(stable_cpuid(7, 0))[..3]].concat();
+    let hash = xxhash_rust::xxh3::xxh3_64(bytemuck::cast_slice(&features));
+    format!("{vendor}-{:04x}", hash as u16)
 }
 
 /// Decodes the instruction at `address`. It is invalid if the address is not mapped.

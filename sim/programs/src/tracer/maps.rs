@@ -41,6 +41,11 @@ impl Mapping {
         self.inode != 0 && self.permissions == "r-xp"
     }
 
+    /// Whether this is the vDSO or its data, whose number and sizes depend on the real kernel.
+    pub fn is_part_of_vdso(&self) -> bool {
+        self.name == "[vdso]" || self.name.starts_with("[vvar")
+    }
+
     pub fn is_shared(&self) -> bool {
         self.permissions.ends_with('s')
     }
@@ -48,6 +53,14 @@ impl Mapping {
     /// The offset in the file that is mapped at `address`.
     pub fn offset_of(&self, address: u64) -> u64 {
         self.offset + (address - self.range.start)
+    }
+
+    /// Whether this and the mapping before it could be one.
+    pub fn continues(&self, last: &Mapping) -> bool {
+        self.range.start == last.range.end
+            && (&self.permissions, self.inode, &self.name)
+                == (&last.permissions, last.inode, &last.name)
+            && (self.inode == 0 || self.offset == last.offset_of(self.range.start))
     }
 
     /// Whether `name` is the path of a file that still exists.

@@ -13,6 +13,7 @@ mod jump;
 pub mod maps;
 mod memory;
 mod page_ioctls;
+mod placement;
 pub mod preflight;
 pub mod rdtsc_sites;
 pub mod real_files;
@@ -29,6 +30,7 @@ mod vdso_code;
 pub mod write_tracker;
 
 pub use memory::{Buffers, Memory};
+pub use placement::Placement;
 pub use scan::{CodeScan, scan_file};
 pub use shared_pages::SharedPages;
 pub use sys::{HostPid, Registers, Stop};

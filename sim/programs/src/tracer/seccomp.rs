@@ -14,7 +14,7 @@ use seccompiler::{
 };
 use syscalls::Sysno;
 
-use super::confined::is_confined;
+use super::placement::placed_bytes_min;
 use super::vdso::SimulatorPages;
 use super::{Memory, Tracee};
 use crate::abi::structs::ToUser;
@@ -73,13 +73,7 @@ impl Filter {
             | libc::MAP_LOCKED
             | libc::MAP_HUGETLB;
         let is_anonymous = argument_bits(3, libc::MAP_ANONYMOUS | intercepted, libc::MAP_ANONYMOUS);
-        let is_small = SeccompCondition::new(
-            1,
-            SeccompCmpArgLen::Qword,
-            SeccompCmpOp::Le,
-            NATIVE_MAPPING_BYTES_MAX,
-        )
-        .expect("the index is below 6");
+        let is_small = length(SeccompCmpOp::Le, NATIVE_MAPPING_BYTES_MAX);
         let rule = |conditions| vec![SeccompRule::new(conditions).expect("it has a condition")];
         allowed.insert(libc::SYS_mmap, rule(vec![is_anonymous, is_small, is_not_executable()]));
         allowed.insert(libc::SYS_mprotect, rule(vec![is_not_executable()]));
@@ -91,8 +85,8 @@ impl Filter {
         let filter =
             SeccompFilter::new(allowed, otherwise, SeccompAction::Allow, TargetArch::x86_64);
         let main = filter.and_then(BpfProgram::try_from).expect("the rules are constant");
-        let placement = is_confined().then(|| intercept_only(libc::SYS_mmap, PLACE));
-        Filter(placement.into_iter().chain([main]).collect())
+        let is_placed = rule(vec![length(SeccompCmpOp::Ge, placed_bytes_min())]);
+        Filter(vec![intercept_only(libc::SYS_mmap, is_placed, PLACE), main])
     }
 
     /// Installs the filter on the calling thread, without allocating.
@@ -101,10 +95,10 @@ impl Filter {
     }
 }
 
-fn intercept_only(syscall: i64, data: u32) -> BpfProgram {
-    let rules = [(syscall, Vec::new())].into();
+/// Without `rules`, it intercepts `syscall` whatever its arguments are.
+fn intercept_only(syscall: i64, rules: Vec<SeccompRule>, data: u32) -> BpfProgram {
     let filter = SeccompFilter::new(
-        rules,
+        [(syscall, rules)].into(),
         SeccompAction::Allow,
         SeccompAction::Trace(data),
         TargetArch::x86_64,
@@ -114,7 +108,7 @@ fn intercept_only(syscall: i64, data: u32) -> BpfProgram {
 
 /// Adds a filter to all threads of a process, so that every `mprotect` stops them.
 pub fn intercept_mprotect(tracee: &Tracee, pages: SimulatorPages) -> io::Result<()> {
-    let program = intercept_only(libc::SYS_mprotect, 0);
+    let program = intercept_only(libc::SYS_mprotect, Vec::new(), 0);
     // A `struct sock_fprog`, and then the instructions to which it points.
     let mut bytes = [program.len() as u64, pages.scratch() + 16].to_bytes();
     for step in program {
@@ -124,6 +118,12 @@ pub fn intercept_mprotect(tracee: &Tracee, pages: SimulatorPages) -> io::Result<
     let args =
         [libc::SECCOMP_SET_MODE_FILTER.into(), libc::SECCOMP_FILTER_FLAG_TSYNC, pages.scratch()];
     tracee.inject_at_any_stop(pages.syscall_instruction(), Sysno::seccomp, &args)
+}
+
+/// Compares the length of an `mmap` with `bytes`.
+fn length(comparison: SeccompCmpOp, bytes: u64) -> SeccompCondition {
+    SeccompCondition::new(1, SeccompCmpArgLen::Qword, comparison, bytes)
+        .expect("the index is below 6")
 }
 
 /// The condition `args[index] & mask == value`.

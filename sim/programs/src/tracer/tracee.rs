@@ -3,6 +3,7 @@
 //! the program does not notice.
 
 mod confined;
+mod placed;
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -11,7 +12,8 @@ use std::mem::offset_of;
 use syscalls::Sysno;
 
 use super::affinity::Affinity;
-use super::confined::Placement;
+use super::confined::is_confined;
+use super::placement::Placement;
 use super::sys::{self, HostPid, InterceptedSyscall, Registers, RunUntil, Stop};
 use crate::abi::{Errno, Signal, SysResult};
 
@@ -59,7 +61,7 @@ pub struct Tracee {
     /// The thread's syscall, once its registers have been read.
     syscall: Cell<Option<SuspendedSyscall>>,
     affinity: Affinity,
-    /// Set if the real kernel would place new mappings at random.
+    /// `None` until the first program is loaded.
     placement: Cell<Option<Placement>>,
     /// Signals that arrived during an injected syscall. They are sent again on resume.
     deferred_signals: RefCell<Vec<Signal>>,
@@ -173,22 +175,37 @@ impl Tracee {
     }
 
     /// Runs the thread until it stops.
-    pub fn run(&self, until: RunUntil, signal: Signal) -> io::Result<Stop> {
-        let stop = if let Some(placement) = self.placement.get() {
-            self.run_confined(placement, until, signal)?
-        } else {
-            self.resume(until, signal)?;
-            self.wait()?
-        };
-        if stop == Stop::Syscall && until == RunUntil::NextInstruction {
-            let mut registers = sys::registers(self.host_tid)?;
-            // `syscall` copies the flags to r11, including the trap flag of a single step.
-            registers.r11 &= !TRAP_FLAG;
-            self.suspend_syscall(registers, true);
-        } else if stop == Stop::Syscall {
-            self.intercepted.set(Some(sys::intercepted_syscall(self.host_tid)?));
+    pub fn run(&self, until: RunUntil, mut signal: Signal) -> io::Result<Stop> {
+        let is_step = until == RunUntil::NextInstruction;
+        loop {
+            let stop = match self.placement.get() {
+                Some(placement) if is_confined() => self.run_confined(placement, until, signal)?,
+                _ => self.resume(until, signal).and_then(|()| self.wait())?,
+            };
+            if stop != Stop::Syscall {
+                return Ok(stop);
+            }
+            let syscall = sys::intercepted_syscall(self.host_tid)?;
+            if let Some(placement) = self.placement.get()
+                && syscall.number == Sysno::mmap.id() as u64
+                && self.awaits_placement()?
+            {
+                let end = if is_step { until } else { RunUntil::SyscallBoundary };
+                match self.finish_mmap(placement, end)? {
+                    Stop::SyscallBoundary => signal = Signal::NONE,
+                    other => return Ok(other),
+                }
+            } else if is_step {
+                let mut registers = sys::registers(self.host_tid)?;
+                // `syscall` copies the flags to r11, including the trap flag of a single step.
+                registers.r11 &= !TRAP_FLAG;
+                self.suspend_syscall(registers, true);
+                return Ok(stop);
+            } else {
+                self.intercepted.set(Some(syscall));
+                return Ok(stop);
+            }
         }
-        Ok(stop)
     }
 
     fn resume(&self, until: RunUntil, signal: Signal) -> io::Result<()> {
@@ -334,6 +351,13 @@ impl Tracee {
         tracee.run_to_boundary()?;
         tracee.suspend_syscall(sys::registers(leader)?, false);
         Ok(tracee)
+    }
+
+    /// Sets the instruction and the stack with which a new program starts.
+    pub fn set_start(&self, rip: u64, rsp: u64) {
+        let suspended = self.suspended();
+        let registers = Registers { rip, rsp, ..suspended.registers };
+        self.syscall.set(Some(SuspendedSyscall { registers, ..suspended }));
     }
 
     pub fn set_syscall_instruction(&self, instruction: u64) {

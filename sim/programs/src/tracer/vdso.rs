@@ -13,6 +13,7 @@ use std::sync::OnceLock;
 use object::{Object, ObjectSymbol};
 use syscalls::Sysno;
 
+use super::maps::Mapping;
 use super::shared_pages::{FAST_PATH_OFFSET, SHARED_BYTES, TIME_STAMP_OFFSET};
 use super::{Memory, SyscallArgs, Tracee, child, fast_path_code, vdso_code};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
@@ -22,6 +23,9 @@ pub const SCRATCH_BYTES: usize = 4 << 20;
 const SCRATCH_OFFSET: u64 = PAGE_BYTES + SHARED_BYTES;
 /// An upper bound on the size of the real vDSO.
 const VDSO_BYTES_MAX: usize = 4 * PAGE_BYTES as usize;
+/// The room for the real vDSO and its data, which grow with the kernel's version. The simulator's
+/// pages come right below them, and fill the rest, so that no later address depends on their size.
+const VDSO_ROOM_BYTES: u64 = 32 * PAGE_BYTES;
 const SYSCALL_OPCODE: [u8; 2] = [0x0f, 0x05];
 
 enum Replacement {
@@ -42,7 +46,7 @@ const REPLACEMENTS: [(&str, Replacement); 6] = [
 ];
 
 /// The simulator's memory in a process: a page of code, the shared pages, and scratch space for
-/// the arguments of injected syscalls. The kernel chooses the address, so that it does not collide
+/// the arguments of injected syscalls. It is among the other mappings, so that it does not collide
 /// with a sanitizer's shadow memory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimulatorPages(u64);
@@ -55,8 +59,11 @@ impl SimulatorPages {
         SimulatorPages(scratch.as_mut_ptr() as u64 - SCRATCH_OFFSET)
     }
 
-    fn map(tracee: &Tracee) -> SysResult<SimulatorPages> {
-        let len = SCRATCH_OFFSET + SCRATCH_BYTES as u64;
+    fn map(tracee: &Tracee, mappings: &[Mapping]) -> SysResult<SimulatorPages> {
+        let vdso = mappings.iter().filter(|it| it.is_part_of_vdso());
+        let vdso_bytes = vdso.map(|it| it.range.end - it.range.start).sum();
+        let len =
+            SCRATCH_OFFSET + SCRATCH_BYTES as u64 + VDSO_ROOM_BYTES.saturating_sub(vdso_bytes);
         let read_write = (libc::PROT_READ | libc::PROT_WRITE) as u64;
         let flags = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
         let start = tracee.inject(Sysno::mmap, &[0, len, read_write, flags, u64::MAX])? as u64;
@@ -70,11 +77,11 @@ impl SimulatorPages {
     }
 
     /// Maps the pages into a process that has just called `execve`, and patches its vDSO.
-    pub fn install(tracee: &Tracee, vdso: u64) -> SysResult<SimulatorPages> {
+    pub fn install(tracee: &Tracee, vdso: u64, mappings: &[Mapping]) -> SysResult<SimulatorPages> {
         let memory = Memory(tracee.host_tid);
         let functions = function_offsets(memory, vdso);
         borrow_syscall_instruction(tracee, vdso)?;
-        let pages = SimulatorPages::map(tracee)?;
+        let pages = SimulatorPages::map(tracee, mappings)?;
         memory.write_bytes(pages.0, vdso_code::code())?;
         memory.write_bytes(pages.fast_path().start, fast_path_code::code())?;
         let read_execute = (libc::PROT_READ | libc::PROT_EXEC) as u64;

@@ -8,6 +8,7 @@
 mod container_mounts;
 mod directory;
 pub mod image_root;
+mod indexes;
 mod initial;
 pub mod inotify;
 mod kernel;

@@ -10,6 +10,7 @@ use super::{Device, Directory, Handle, Location, ReadOnlyFile, RegularFile, name
 use crate::abi::{AccessMode, Errno, Fd, Mode, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
+use crate::files_read::{self, FileAccess};
 
 /// Opens a file, as `openat` does.
 pub async fn open(
@@ -120,6 +121,10 @@ async fn open_existing(ctx: &Context, place: Place, flags: OpenFlags) -> SysResu
         Entry::Real(_) if access.contains(AccessMode::W_OK) => namespace::copy_up(ctx, &place)?,
         Entry::Real(real) => {
             real.lower.iter().for_each(|lower| lower.mount.on_open(lower.number));
+            // It prints every entry of the loader's cache, as for Python's `find_library`.
+            if real.lower.is_none() && ctx.process().image().name() == "ldconfig" {
+                files_read::record(&real.real_path, FileAccess::Read);
+            }
             return Ok(FileKind::ReadOnly(ReadOnlyFile::Real(real.open()?, real.clone())));
         }
         Entry::Device(device) => return Ok(FileKind::Device(*device)),

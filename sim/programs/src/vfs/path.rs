@@ -16,6 +16,7 @@ use super::{Device, Handle, Node, RealKind, overlay, procfs};
 use crate::abi::{AccessMode, Errno, Fd, SysResult};
 use crate::context::Context;
 use crate::fd::OpenFile;
+use crate::files_read;
 use crate::launch::PROJECT_MOUNT;
 use crate::process::credentials::Credentials;
 
@@ -144,8 +145,17 @@ impl Place {
         let Node { mount, number: directory } =
             self.entry.node().filter(|_| ctx.machine.vfs.container.is_none())?;
         let is_for_state = self.path.starts_with("/var") || self.path.starts_with("/run");
-        let path = is_for_state.then(|| self.path.join(name)).filter(|path| path.is_dir())?;
-        if !ctx.machine.vfs.adopted_directories.borrow_mut().insert(path) {
+        let path = is_for_state.then(|| self.path.join(name))?;
+        // Packages create theirs near the top. The real machine may have any files by other names.
+        if path.is_dir()
+            || self.path.iter().count() <= 3
+                && path.extension().is_none()
+                && !path.exists()
+                && !path.starts_with("/var/tmp")
+        {
+            files_read::record_lookup(&path, path.is_dir());
+        }
+        if !path.is_dir() || !ctx.machine.vfs.adopted_directories.borrow_mut().insert(path) {
             return None;
         }
         let dentry = Dentry::new(*directory, name);

@@ -1,5 +1,5 @@
-//! Generated files: `/proc`, `/sys`, `/dev` and the name databases in `/etc`. They are the same on
-//! every machine that runs the simulator. Source: proc(5).
+//! Generated files: `/proc`, `/sys`, `/dev` and what `/etc` says about the machine itself. They are
+//! the same on every machine that runs the simulator. Source: proc(5).
 //!
 //! Not modelled: load, memory use and other statistics.
 
@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::path::Entry;
 use super::real::is_at_or_below;
-use super::{Device, ReadOnlyFile};
+use super::{Device, ReadOnlyFile, indexes};
 use crate::abi::{Domain, Fd, SocketType, USER_ID};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
@@ -28,11 +28,24 @@ const MOUNTS: &str =
 /// The files in `/etc` that a container runtime provides. The others come from the image.
 const RUNTIME_FILES: [&str; 4] = ["hostname", "hosts", "mtab", "resolv.conf"];
 
+/// The real machine's own settings, which a simulated host lacks.
+const ABSENT_FILES: [&str; 8] = [
+    "/etc/default/locale",
+    "/etc/gai.conf",
+    "/etc/hostid",
+    "/etc/ld.so.preload",
+    "/etc/locale.alias",
+    "/etc/locale.conf",
+    "/etc/mailname",
+    "/usr/share/locale/locale.alias",
+];
+
 type SystemFile = (&'static str, fn(&Context) -> String);
 type ProcessFile = (&'static str, fn(&Context, &Process) -> Vec<u8>);
 
 const SYSTEM_FILES: &[SystemFile] = &[
     ("/etc/group", |_| format!("root:x:0:\nuser:x:{USER_ID}:\n")),
+    ("/etc/host.conf", |_| "multi on\n".into()),
     ("/etc/hostname", |ctx| format!("{}\n", ctx.machine.hostname)),
     ("/etc/hosts", |ctx| hosts_file(&ctx.machine)),
     ("/etc/machine-id", |ctx| hex(&identity(ctx, ctx.machine.installation.machine_id)) + "\n"),
@@ -44,6 +57,7 @@ const SYSTEM_FILES: &[SystemFile] = &[
         format!("root:x:0:0:root:/root:/bin/sh\nuser:x:{USER_ID}:{USER_ID}:user:/data:/bin/sh\n")
     }),
     ("/etc/resolv.conf", |_| format!("nameserver {}\n", dns::SERVER.ip())),
+    ("/etc/timezone", |_| "Etc/UTC\n".into()),
     ("/proc/cpuinfo", |ctx| for_each_cpu(ctx, |cpu| format!("processor\t: {cpu}\n\n"))),
     ("/proc/loadavg", |_| "0.00 0.00 0.00 1/10 100\n".into()),
     ("/proc/meminfo", |_| {
@@ -130,6 +144,8 @@ pub fn lookup(ctx: &Context, path: &str) -> Option<Entry> {
         {
             None
         }
+        "/etc/localtime" => link("/usr/share/zoneinfo/Etc/UTC".into()),
+        _ if !has_image && ABSENT_FILES.contains(&path) => Some(Entry::Missing),
         "/wavetank" | USER_COMMANDS if !has_image => Some(Entry::GeneratedDirectory(Vec::new())),
         _ => system_file(path)
             .or_else(|| system_directory(ctx, path))
@@ -287,15 +303,29 @@ fn process_maps(ctx: &Context, process: &Process) -> Vec<u8> {
     let line = |mapping: maps::Mapping| {
         let maps::Mapping { range, permissions, offset, .. } = &mapping;
         let name = ctx.machine.vfs.real.project.to_simulated(&process.name_of_mapping(&mapping));
-        let (device, inode) =
-            if mapping.is_file() { (3, super::real::inode_number(&name)) } else { (0, 0) };
+        let name = indexes::path_of_mapping(&name);
+        let is_file = mapping.is_file() || indexes::is_index(name);
+        let (device, inode) = if is_file { (3, super::real::inode_number(name)) } else { (0, 0) };
         let start = format!(
             "{:08x}-{:08x} {permissions} {offset:08x} 00:{device:02x} {inode} ",
             range.start, range.end
         );
         if name.is_empty() { start + "\n" } else { format!("{start:<73}{name}\n") }
     };
-    maps::read(process.host_pid).into_iter().map(line).collect::<String>().into_bytes()
+    let mut mappings = maps::read(process.host_pid);
+    // glibc reads the list to find the main thread's stack, so even its length must not depend on the
+    // real kernel. That may or may not join the parts of a file, depending on the file system.
+    mappings.retain(|it| it.name != "[vsyscall]");
+    mappings.dedup_by(|next, last| {
+        // The data of the vDSO counts as a part of the simulator's pages, which make up for its size.
+        let is_joined = next.continues(last)
+            || next.name.starts_with("[vvar") && next.range.start == last.range.end;
+        if is_joined {
+            last.range.end = next.range.end;
+        }
+        is_joined
+    });
+    mappings.into_iter().map(line).collect::<String>().into_bytes()
 }
 
 fn process_state(ctx: &Context, process: &Process) -> &'static str {

@@ -1,9 +1,9 @@
 //! The read-only view of the real machine, which supplies programs, libraries and the project.
 //!
 //! Directories in which programs keep state are hidden, so files left on the real machine cannot
-//! affect a run. Metadata that differs between two checkouts of a project is replaced. Installed
-//! Python files keep their modification times, because their compiled copies are checked against
-//! them.
+//! affect a run. Metadata that differs between two checkouts or installations is replaced. Only
+//! installed Python files keep their modification times, because their compiled copies are checked
+//! against them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,9 +13,11 @@ use std::rc::Rc;
 
 use filesystem::Timestamp;
 
+use super::indexes;
 use super::overlay::LowerFile;
 use super::path::Purpose;
 use crate::files_read::{self, FileAccess};
+use crate::launch::files::portable_permissions;
 use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_of};
 use crate::launch::{PROJECT_MOUNT, Project};
 
@@ -24,7 +26,7 @@ const HIDDEN: &[&str] =
     &["/data", "/dev", "/home", "/proc", "/root", "/run", "/sys", "/tmp", "/var"];
 /// Where not even a symbolic link in the project can lead.
 const ALWAYS_HIDDEN: &[&str] = &["/dev", "/proc", "/run", "/sys"];
-/// The modification time of the project's files: 2025-01-01T00:00:00Z, a year before a run starts.
+/// The modification time of real files: 2025-01-01T00:00:00Z, a year before the default date.
 pub const PROJECT_MTIME: Timestamp = Timestamp { seconds: 1_735_689_600, nanos: 0 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ pub struct RealFile {
 impl RealFile {
     /// Opens the file for reading, and records that the run depends on it.
     pub fn open(&self) -> std::io::Result<std::fs::File> {
-        if self.lower.as_ref().is_none_or(|it| it.is_bind_mounted) {
+        if self.lower.as_ref().map_or(!indexes::is_index(&self.path), |it| it.is_bind_mounted) {
             files_read::record(&self.real_path, FileAccess::Read);
         }
         std::fs::File::open(&self.real_path)
@@ -88,6 +90,9 @@ impl RealFiles {
 
     /// Looks up a resolved path, without following a link at its end.
     pub(super) fn lookup(&self, path: &str, purpose: Purpose) -> Option<Rc<RealFile>> {
+        if let Some(index) = indexes::lookup(path) {
+            return Some(Rc::new(index));
+        }
         if let Some(cached) = self.cache.borrow_mut().get_mut(path) {
             self.record_lookup(path, purpose, cached);
             return cached.file.clone();
@@ -174,7 +179,7 @@ impl RealFiles {
         let real_path = self.project.to_real(path);
         let metadata = real_path.symlink_metadata().ok()?;
         let is_source = self.is_project_source(path);
-        let mtime = if is_source {
+        let mtime = if is_source || !path.ends_with(".py") {
             PROJECT_MTIME
         } else {
             Timestamp { seconds: metadata.mtime(), nanos: 0 }
@@ -196,9 +201,9 @@ impl RealFiles {
             kind if kind.is_dir() => (RealKind::Directory, 4096),
             _ => return None,
         };
-        // A checkout's permissions depend on the umask.
+        // Permissions depend on the umask of the checkout or the installer.
         let permissions = match metadata.mode() & 0o7777 {
-            permissions if !is_source => permissions,
+            permissions if !is_source => portable_permissions(permissions),
             permissions if permissions & 0o100 != 0 => 0o755,
             _ => 0o644,
         };

@@ -11,14 +11,12 @@
 //!   answer these too. The real kernel never executes them.
 //! - `userfaultfd` and `pidfd_getfd`. The users of `write_tracker` have their own fallback.
 //!
-//! A seed that fails in a container therefore replays outside it, within the limits of `placement`.
+//! A seed that fails in a container therefore replays outside it.
 
-mod placement;
 mod relocation;
 
 use std::sync::LazyLock;
 
-pub(super) use placement::Placement;
 pub use relocation::relocate;
 
 /// Whether the real kernel refuses to turn off address randomisation.

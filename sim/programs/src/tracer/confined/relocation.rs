@@ -11,9 +11,9 @@ use object::read::elf::FileHeader;
 use object::{LittleEndian as LE, ReadCache};
 use syscalls::Sysno;
 
-use super::placement::{Backing, Placement, USER_SPACE};
 use crate::abi::{Errno, PAGE_BYTES, SysResult};
 use crate::tracer::maps::{self, Mapping};
+use crate::tracer::placement::{Placement, USER_SPACE};
 use crate::tracer::{Memory, Tracee, vdso};
 
 /// `ELF_ET_DYN_BASE`: where a position-independent executable is loaded.
@@ -56,11 +56,7 @@ pub fn relocate(tracee: &Tracee, stack_limit: u64) -> SysResult {
     let is_static_pie = executable.is_position_independent && !executable.has_interpreter;
     let heap = if is_static_pie { PIE_BASE.next_multiple_of(PAGE_BYTES) } else { code.end };
     stack.rebuild(tracee, &moves, stack_limit, code, heap)?;
-    tracee.on_relocated(
-        translate(&moves, registers.rip),
-        translate(&moves, registers.rsp),
-        placement,
-    );
+    tracee.set_start(translate(&moves, registers.rip), translate(&moves, registers.rsp));
     Ok(())
 }
 
@@ -83,7 +79,6 @@ fn align_down(address: u64, alignment: u64) -> u64 {
 }
 
 struct Executable {
-    path: String,
     /// Where it is loaded now.
     range: Range<u64>,
     alignment: u64,
@@ -93,8 +88,7 @@ struct Executable {
 
 impl Executable {
     fn read(tracee: &Tracee, stack: &InitialStack) -> Option<Executable> {
-        let path = maps::executable_of(tracee.host_tid);
-        let file = ReadCache::new(File::open(&path).ok()?);
+        let file = ReadCache::new(File::open(maps::executable_of(tracee.host_tid)).ok()?);
         let header = FileHeader64::<LE>::parse(&file).ok()?;
         let headers = header.program_headers(LE, &file).ok()?;
         let segments = || headers.iter().filter(|it| it.p_type.get(LE) == PT_LOAD);
@@ -104,7 +98,6 @@ impl Executable {
         let end = ends.max()?.wrapping_add(bias);
         let alignments = segments().map(|it| it.p_align.get(LE)).filter(|it| it.is_power_of_two());
         Some(Executable {
-            path,
             range: align_down(start, PAGE_BYTES)..end.next_multiple_of(PAGE_BYTES),
             alignment: alignments.fold(PAGE_BYTES, u64::max),
             is_position_independent: header.e_type.get(LE) == ET_DYN,
@@ -118,10 +111,10 @@ fn plan(mappings: &[Mapping], executable: &Executable, placement: Placement) -> 
     let mut own = Vec::new();
     let mut interpreter = Vec::new();
     let mut vdso = Vec::new();
-    for Mapping { range, name, .. } in mappings {
+    for mapping @ Mapping { range, name, .. } in mappings {
         match name.as_str() {
             "[stack]" | "[vsyscall]" => {}
-            _ if name == "[vdso]" || name.starts_with("[vvar") => vdso.push(range.clone()),
+            _ if mapping.is_part_of_vdso() => vdso.push(range.clone()),
             _ if executable.range.contains(&range.start) => own.push(range.clone()),
             _ => interpreter.push(range.clone()),
         }
@@ -135,17 +128,15 @@ fn plan(mappings: &[Mapping], executable: &Executable, placement: Placement) -> 
         let to = if executable.has_interpreter {
             PIE_BASE
         } else {
-            placement.find(&[], len(&executable.range), Backing::of_file(&executable.path, 0))?
+            placement.find(&[], len(&executable.range))?
         };
         moves.extend(move_together(own, align_down(to, executable.alignment)));
     }
-    for (ranges, backing) in
-        [(interpreter, Backing::DiskFile { offset: 0 }), (vdso, Backing::Other)]
-    {
+    for ranges in [interpreter, vdso] {
         let Some((first, last)) = ranges.first().zip(ranges.last()) else { continue };
         let mut used: Vec<_> = moves.iter().map(|it| it.to..it.to + len(&it.from)).collect();
         used.sort_by_key(|range| range.start);
-        let to = placement.find(&used, last.end - first.start, backing)?;
+        let to = placement.find(&used, last.end - first.start)?;
         moves.extend(move_together(ranges, to));
     }
     Some(moves)

@@ -5,21 +5,12 @@ use std::io;
 
 use syscalls::Sysno;
 
-use super::{NO_SYSCALL, SuspendedSyscall, SyscallArgs, TRAP_FLAG, Tracee, unexpected_stop};
-use crate::abi::{Errno, Signal, SysResult};
-use crate::tracer::confined::Placement;
-use crate::tracer::seccomp;
-use crate::tracer::sys::{self, Registers, RunUntil, Stop};
+use super::{NO_SYSCALL, TRAP_FLAG, Tracee, unexpected_stop};
+use crate::abi::Signal;
+use crate::tracer::sys::{self, RunUntil, Stop};
+use crate::tracer::{Placement, seccomp};
 
 impl Tracee {
-    /// Sets where a new program starts after it has been moved, and how its mappings are placed.
-    pub(in crate::tracer) fn on_relocated(&self, rip: u64, rsp: u64, placement: Placement) {
-        let suspended = self.suspended();
-        let registers = Registers { rip, rsp, ..suspended.registers };
-        self.syscall.set(Some(SuspendedSyscall { registers, ..suspended }));
-        self.placement.set(Some(placement));
-    }
-
     pub(super) fn run_confined(
         &self,
         placement: Placement,
@@ -32,9 +23,7 @@ impl Tracee {
         loop {
             self.resume(until, std::mem::replace(&mut signal, Signal::NONE))?;
             let mut stop = self.wait()?;
-            if stop == Stop::Syscall
-                && sys::event_message(self.host_tid)? == u64::from(seccomp::PLACE)
-            {
+            if stop == Stop::Syscall && self.awaits_placement()? {
                 stop = self.finish_mmap(placement, until)?;
             }
             // The syscall that has returned without stopping at our filter.
@@ -56,23 +45,6 @@ impl Tracee {
         }
     }
 
-    /// Lets the real kernel execute the thread's `mmap`, at an address from `placement`.
-    fn finish_mmap(&self, placement: Placement, until: RunUntil) -> io::Result<Stop> {
-        let thread = self.host_tid;
-        let r = sys::registers(thread)?;
-        let args = [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9];
-        let [rdi, _, _, r10, ..] = placement.mmap(thread, args).unwrap_or(args);
-        sys::set_registers(thread, &Registers { rdi, r10, ..r })?;
-        self.resume(until, Signal::NONE)?;
-        let stop = self.wait()?;
-        if !matches!(stop, Stop::Exited(_) | Stop::Killed(_)) {
-            // A syscall preserves its argument registers.
-            let after = sys::registers(thread)?;
-            sys::set_registers(thread, &Registers { rdi: r.rdi, r10: r.r10, ..after })?;
-        }
-        Ok(stop)
-    }
-
     /// Brings a thread whose syscall the profile has denied into the state in which our filter would
     /// have stopped it, so that the simulated kernel answers.
     fn intercept_denied_syscall(&self) -> io::Result<Stop> {
@@ -88,30 +60,5 @@ impl Tracee {
             other => return Err(unexpected_stop(other)),
         }
         Ok(Stop::Syscall)
-    }
-
-    /// Injects a syscall, with an address from `placement` if the real kernel would choose one.
-    pub(super) fn inject_placed(
-        &self,
-        placement: Placement,
-        number: Sysno,
-        args: SyscallArgs,
-    ) -> SysResult<i64> {
-        let flags = args[3] as i32;
-        let placed = match number {
-            Sysno::mmap => placement.mmap(self.host_tid, args),
-            Sysno::mremap if flags == libc::MREMAP_MAYMOVE => {
-                // A mapping moves only if it cannot grow in place.
-                match self.inject_unchanged(number, &args[..3]) {
-                    Err(Errno::ENOMEM) => placement.mremap(self.host_tid, args),
-                    result => return result,
-                }
-            }
-            Sysno::mremap if flags == libc::MREMAP_MAYMOVE | libc::MREMAP_DONTUNMAP => {
-                placement.mremap(self.host_tid, args)
-            }
-            _ => None,
-        };
-        self.inject_unchanged(number, &placed.unwrap_or(args))
     }
 }
