@@ -51,6 +51,9 @@ pub fn inputs_hash(scenario: &Scenario, options: &Options) -> String {
     let plan = plan_text(plan);
     let changed = format!("{weave} {plants:?} {mute:?} {plan} {branch:?} {explore:?}{covers}");
     digest.add(|b| b.extend_from_slice(changed.as_bytes()));
+    if let Some(date) = seed::internal::derived_date(scenario) {
+        digest.add(|b| b.extend_from_slice(&date.unix_seconds().to_le_bytes()));
+    }
     digest.hex()[..16].to_string()
 }
 

@@ -55,6 +55,7 @@ mod services;
 pub mod session;
 pub mod shrink;
 mod signature;
+mod start_date;
 mod stored_text;
 #[cfg(feature = "full")]
 pub mod study;

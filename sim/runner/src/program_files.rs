@@ -17,7 +17,8 @@ use std::time::SystemTime;
 use listing::{Listing, Role};
 use seed::outcome::exit;
 use serde::{Deserialize, Serialize};
-use state::{Stamp, State};
+use state::Stamp;
+pub(crate) use state::State;
 
 use crate::error::Error;
 use crate::external_programs::{Access, FileAccesses, is_hidden_from_programs};
@@ -29,9 +30,6 @@ use crate::result_store::read_if_exists;
 /// The hash of each cell's executables and images, by the hash of the cell. A sweep has it in its
 /// envelope.
 pub(crate) type ProgramsByCell = BTreeMap<String, String>;
-
-/// Installing any library rewrites this index. The libraries that it leads to are listed themselves.
-const LOADER_CACHE: &str = "/etc/ld.so.cache";
 
 /// The most failed lookups that are stored. Each worker of each resume may report other random names,
 /// and each addition rewrites the list.
@@ -192,6 +190,13 @@ impl ProgramFiles {
         Ok(())
     }
 
+    pub(crate) fn states(&self) -> Vec<(String, Access, State)> {
+        let entries = self.stored.entries();
+        entries
+            .map(|(path, access, state)| (path.display().to_string(), access, state.clone()))
+            .collect()
+    }
+
     /// Whether one of the stored runs must be repeated before the others are reused.
     pub(crate) fn needs_replay(&self) -> bool {
         self.needs_replay
@@ -283,7 +288,7 @@ impl ProgramFiles {
             // These directories exist in any case, and have other names for another checkout.
             let is_on_the_way = access == Access::Lookup
                 && (self.is_at_or_above_working_directory(path) || self.results.starts_with(path));
-            if is_on_the_way || name == LOADER_CACHE || path.starts_with(&self.results) {
+            if is_on_the_way || path.starts_with(&self.results) {
                 continue;
             }
             self.stored.files.entry(access).or_default().entry(name).or_insert_with_key(|name| {

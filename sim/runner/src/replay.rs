@@ -47,6 +47,8 @@ fn build_expect_table(
     // A plan tests later versions of a program too, so it must not keep the costs of this one.
     let has_costs = seed::internal::charges_computation(scenario);
     let settings = overrides.settings.iter().filter(|(key, _)| !has_costs || key != COSTS_KEY);
+    let mut envelope = saved_plans::current_dependency_hashes(root, scenario)?;
+    envelope.extend(RunProvenance::of_runs_so_far(scenario).to_envelope_entry());
     Ok(ExpectedOutcome {
         check: kind.check.clone(),
         class: kind.class.word().to_string(),
@@ -55,7 +57,7 @@ fn build_expect_table(
         mute: overrides.muted_checks.clone(),
         weave: overrides.interleaving,
         digest: digest.to_string(),
-        envelope: saved_plans::current_dependency_hashes(root, scenario)?,
+        envelope,
     })
 }
 
@@ -141,8 +143,8 @@ impl ReplayComparison {
             ),
             (None, None) => return None,
         };
-        let here = RunProvenance::current(scenario);
-        let same_origin = recorded == here;
+        let here = RunProvenance::of_runs_so_far(scenario);
+        let same_origin = recorded.matches(&here);
         Some(ReplayComparison { what, recorded, here, same_origin, reproduced, search: None })
     }
 
@@ -155,7 +157,8 @@ impl ReplayComparison {
     /// Returns a warning for the user if the failure did not recur.
     pub fn not_reproduced_warning(&self) -> Option<String> {
         if let Some(search) = &self.search {
-            return (!search.has_failed).then(|| format!("the plan {search}\n"));
+            let inputs = self.recorded.format_other_inputs(&self.here);
+            return (!search.has_failed).then(|| format!("the plan {search}\n{inputs}"));
         }
         (!self.reproduced).then(|| self.recorded.not_reproduced_warning(&self.what, &self.here))
     }

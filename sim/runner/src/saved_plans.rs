@@ -54,7 +54,7 @@ use crate::changes::{RunOverrides, split_setting};
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
 use crate::files::{sanitise_file_name, write_atomically};
-use crate::origin::RunProvenance;
+use crate::origin::{INPUTS_KEY, RunProvenance};
 use crate::parallel::{jobs_or_cpu_count, run_until};
 use crate::replayer::Replayer;
 use crate::result::SeedResult;
@@ -282,16 +282,17 @@ fn stale_plan_result_or_error(
     })
 }
 
-/// Returns the names of the entries in which two envelopes differ. `build` is ignored, because the
-/// executable's hash varies between machines. It counts only as the value of `nodes`, when there
-/// are no sources. So is `subject`, which `scenario` covers.
+/// Returns the names of the entries in which two envelopes differ. `build` and the inputs are
+/// ignored, because they vary between machines. `build` counts only as the value of `nodes`, when
+/// there are no sources, and `scenario` covers `subject`.
 fn changed_dependencies(
     recorded: &BTreeMap<String, String>,
     current: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let names: BTreeSet<&String> = current.keys().chain(recorded.keys()).collect();
     let differs = |name: &&String| {
-        !["build", "subject"].contains(&name.as_str()) && recorded.get(*name) != current.get(*name)
+        !["build", "subject", INPUTS_KEY].contains(&name.as_str())
+            && recorded.get(*name) != current.get(*name)
     };
     names.into_iter().filter(differs).cloned().collect()
 }
@@ -488,10 +489,11 @@ fn replay_saved_plan(
     };
     let renewed = policy.renews && (!stale.is_empty() || search.is_some()) && reproduced;
     if renewed {
+        let inputs = RunProvenance::of_runs_so_far(&replayer.scenario).to_envelope_entry();
         let expect = Some(ExpectedOutcome {
             weave: interleaving,
             digest: outcome.digest,
-            envelope: current,
+            envelope: current.into_iter().chain(inputs).collect(),
             ..expected_failure.clone()
         });
         plan = Plan { expect, ..replayer.options.plan.clone().unwrap_or(plan) };
@@ -598,7 +600,7 @@ pub fn current_dependency_hashes(
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
     let programs = external_programs_hash(scenario).unwrap_or_default();
     let subject = ownership::subject_hash(scenario);
-    let RunProvenance { version, build, scenario } = RunProvenance::current(scenario);
+    let RunProvenance { version, build, scenario, .. } = RunProvenance::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
         ("tool", version),

@@ -22,6 +22,7 @@ use crate::error::{Error, join_problems};
 use crate::library::{Library, configured_state_dir, prefer_sibling_file};
 use crate::preflight::check_machine_for;
 use crate::seeds::seed_or_default;
+use crate::start_date;
 
 /// The registry, the scenario library, and the sink for diagnostics.
 pub struct Session {
@@ -91,7 +92,8 @@ impl Session {
         name: &str,
         sets: &[(String, String)],
     ) -> Result<Arc<Scenario>, Error> {
-        attach_stored_costs(self.library.load(name, sets)?, self.diagnostic_sink).map(Arc::new)
+        let scenario = start_date::derive(self.library.load(name, sets)?, self.registry);
+        attach_stored_costs(scenario, self.diagnostic_sink).map(Arc::new)
     }
 
     /// Loads the scenario's fix (`shows.cure`), if it names one.

@@ -33,11 +33,12 @@ pub use crate::run::drawn::{cuts_off_minority, drawn_settings};
 pub use crate::run::setup::final_fault_of;
 pub use crate::run::simulate::{try_run, try_run_until, wrap_executors};
 pub use crate::run_queries::{is_host_stopping, is_madsim_net_used};
+pub use crate::scenario::date::StartDate;
 pub use crate::scenario::details::{
     aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
-    costs_of_seed, costs_path, explicit_settings, groups_by_host, node_settings, settings_of_host,
-    with_costs, with_final_fault, with_placements, with_shown_values, with_sites, with_visits,
-    without_closing_faults, workload_settings,
+    costs_of_seed, costs_path, derived_date, explicit_settings, groups_by_host, node_settings,
+    settings_of_host, with_costs, with_derived_date, with_final_fault, with_placements,
+    with_shown_values, with_sites, with_visits, without_closing_faults, workload_settings,
 };
 pub use crate::scenario::settings::optional_key_names;
 pub use crate::scripted::ScriptedFault;

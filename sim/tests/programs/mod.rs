@@ -1,7 +1,9 @@
 //! Tests of unmodified Linux programs on simulated hosts.
 
 mod aio;
+mod another_machine;
 mod assertions;
+mod certificates;
 mod client_faults;
 pub mod clusters;
 mod compose;

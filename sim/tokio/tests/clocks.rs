@@ -117,6 +117,49 @@ fn date_is_fixed_unless_it_is_set() {
     }
 }
 
+/// Room for the validity of a certificate, which a test fills in a copy of this executable.
+static CERTIFICATE: [u8; 30] = *b"no certificate is compiled in.";
+
+#[test]
+#[ignore = "a fixture"]
+fn fixture_in_march_2028() {
+    std::hint::black_box(&CERTIFICATE);
+    let sim = Sim::new().hosts(1, |_| tell_time()).seeds(0..1).script(|_| async {
+        let expected = UNIX_EPOCH + Duration::from_secs(1_835_654_400);
+        assert!(SystemTime::now().duration_since(expected)? < ms(2_000));
+        Ok(())
+    });
+    sim.run();
+}
+
+#[test]
+fn date_follows_a_certificate_in_the_project_or_the_executable() {
+    let validity = ["280301120000Z", "280328120000Z"].map(|time| format!("\x17\r{time}")).concat();
+    let directory = format!("{}/certificate-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let in_directory = |name| format!("{directory}/{name}");
+    let passes = |test: &std::path::Path| {
+        let mut command = std::process::Command::new(test);
+        command.args(["--ignored", "--exact", "clocks::fixture_in_march_2028"]);
+        command.current_dir(&directory).output().unwrap().status.success()
+    };
+    let test = std::env::current_exe().unwrap();
+    std::fs::create_dir_all(in_directory("tls")).unwrap();
+    std::fs::write(in_directory("tls/server.der"), &validity).unwrap();
+    assert!(passes(&test));
+    std::fs::remove_file(in_directory("tls/server.der")).unwrap();
+    assert!(!passes(&test));
+
+    // Another process writes the copy, because a child of this one could inherit the open file.
+    let patch = "import os, sys; test, old, new, copy = sys.argv[1:]; \
+                 open(copy, 'wb').write(open(test, 'rb').read().replace(old.encode(), new.encode())); \
+                 os.chmod(copy, 0o755)";
+    let mut python = std::process::Command::new("python3");
+    python.args(["-c", patch]).arg(&test).arg(str::from_utf8(&CERTIFICATE).unwrap());
+    assert!(python.arg(&validity).arg(in_directory("copy")).status().unwrap().success());
+    assert!(passes(in_directory("copy").as_ref()));
+    std::fs::remove_dir_all(&directory).unwrap();
+}
+
 #[test]
 fn rejected_certificate_names_the_date_and_its_key() {
     let sim = Sim::new().hosts(1, |_| tell_time()).seeds(0..1).script(|_| async {

@@ -64,9 +64,9 @@ pub struct RunArgs {
     pub seed: Option<u64>,
     #[command(flatten)]
     pub changes: RunOverrideArgs,
-    /// The build in which this seed failed, as given in CI reports; prints a warning if the seed
+    /// The origin of this seed's failure, as given in CI reports; names what differs if the seed
     /// does not fail now.
-    #[arg(long, value_name = "VERSION:BUILD:SCENARIO", value_parser = RunProvenance::parse)]
+    #[arg(long, value_name = "ORIGIN", value_parser = RunProvenance::parse)]
     pub recorded_by: Option<RunProvenance>,
     /// Save the faults that fired to a plan file, for --plan. The plan of a failure also has anchors,
     /// with which it still fails after the code has changed.

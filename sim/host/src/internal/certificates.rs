@@ -26,7 +26,7 @@ pub fn rejects_certificate(text: &str) -> bool {
 pub fn certificate_hint((year, month, day): (u64, u64, u64)) -> String {
     format!(
         "a certificate was rejected, and the simulated date is {year}-{month:02}-{day:02}. If the \
-         certificate is not valid then, set the scenario's key `date`, as with `--set \
+         certificate is not valid then, put a copy in PEM into the project, or set the scenario's key `date`, as with `--set \
          date=YYYY-MM-DD` or `Sim::set(\"date\", \"YYYY-MM-DD\")`"
     )
 }

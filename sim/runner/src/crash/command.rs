@@ -245,7 +245,8 @@ impl CommandTest {
         stop: ShouldStopFn<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<CommandResult, Error> {
-        let sandbox = Sandbox::new(session, self.seed)?;
+        let named = [&self.command[..], &self.env, std::slice::from_ref(&self.check)].concat();
+        let sandbox = Sandbox::new(session, self.seed, &named)?;
         let words: Vec<String> = self.command.iter().map(|word| shell_quote(word)).collect();
         let command = self.job(&words.join(" "))?;
         let project = command.launch.clone();

@@ -22,6 +22,7 @@ use crate::error::Error;
 use crate::library::Library;
 use crate::parallel::lock_ignoring_poison;
 use crate::session::Session;
+use crate::start_date::derive_from_command;
 
 /// The command is the only client of a cluster that does nothing.
 const SCENARIO: &str = r#"
@@ -195,7 +196,8 @@ pub(super) struct Sandbox {
 }
 
 impl Sandbox {
-    pub fn new(session: &Session, seed: u64) -> Result<Sandbox, Error> {
+    /// `words` are those of the commands and their environment.
+    pub fn new(session: &Session, seed: u64, words: &[String]) -> Result<Sandbox, Error> {
         let idle = |host: Host, _: NoParams, _| async move {
             host.stopping().await;
             Ok(())
@@ -209,7 +211,8 @@ impl Sandbox {
             profiles: session.registry.profiles.clone(),
             ..Registry::default()
         });
-        Ok(Sandbox { registry, scenario: Library::builtin(registry).load("crash", &[])?, seed })
+        let scenario = Library::builtin(registry).load("crash", &[])?;
+        Ok(Sandbox { registry, scenario: derive_from_command(scenario, words), seed })
     }
 
     /// `Err` means that the simulator itself failed.

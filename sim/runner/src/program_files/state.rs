@@ -18,7 +18,7 @@ const LOOKUP_HASH_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum State {
+pub(crate) enum State {
     Absent,
     Directory,
     /// The target of a link, or the executable of a command.
@@ -34,7 +34,7 @@ pub(super) enum State {
 }
 
 impl State {
-    pub(super) fn now(path: &Path, access: Access) -> State {
+    pub(crate) fn now(path: &Path, access: Access) -> State {
         let leads_to = |target: &Path| State::LeadsTo(target.display().to_string());
         match access {
             Access::List | Access::AnyEntry => State::Names(names_in(path, |_| true)),

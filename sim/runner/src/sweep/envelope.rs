@@ -11,7 +11,7 @@ use super::spec::LoadedRunSpec;
 use crate::error::Error;
 use crate::external_programs::external_programs_hash;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
-use crate::origin::{RunProvenance, build_id};
+use crate::origin::{RunProvenance, build_id, current_inputs};
 use crate::search::{AimedRun, SiteMemory};
 use crate::seeds::SeedSet;
 
@@ -65,6 +65,9 @@ pub struct SweepInvocation {
     pub budget: Option<TimeBudget>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<SweepGroup>,
+    /// The rest of the origin. Shards may run on different machines.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub inputs: BTreeMap<String, String>,
 }
 
 /// The time budget of a sweep, whose range of seeds is then only a limit.
@@ -119,6 +122,7 @@ impl SweepManifest {
                 arguments: loaded.spec.to_arguments(),
                 seeds: format!("{:?}", seeds.range),
                 shard: seeds.shard.to_string(),
+                inputs: current_inputs(scenario),
                 ..SweepInvocation::default()
             },
         })
@@ -159,10 +163,11 @@ impl SweepManifest {
     /// The version, build and scenario hash that produced the results.
     pub fn origin(&self) -> RunProvenance {
         let or_unknown = |part: &str| if part.is_empty() { "unknown" } else { part }.to_string();
-        RunProvenance {
-            version: or_unknown(&self.tool),
-            build: build_id(&or_unknown(&self.program)),
-            scenario: or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),
-        }
+        RunProvenance::new(
+            or_unknown(&self.tool),
+            build_id(&or_unknown(&self.program)),
+            or_unknown(self.scenario_hash.as_deref().unwrap_or_default()),
+            self.sweep.inputs.clone(),
+        )
     }
 }

@@ -146,7 +146,9 @@ impl Merge {
             run_spec,
             replayed_plans,
             merge_gaps,
-            build_origin: Some(shards.envelope.origin()),
+            build_origin: Some(
+                shards.envelope.origin().with_files_of_sweep(scenario, &results_path),
+            ),
             build_mismatch,
             abort_exit_code: self.has_invalid_dir.then_some(exit::DATA).or(untested),
             elapsed: started.elapsed(),

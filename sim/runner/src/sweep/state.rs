@@ -256,6 +256,9 @@ impl SweepState {
             let range = &mut self.result.requested_seeds.range;
             range.end = self.last_tallied_seed.map_or(range.start, |seed| seed + 1);
         }
+        let SweepResult { build_origin, scenario, results_path, .. } = &mut self.result;
+        *build_origin =
+            build_origin.take().map(|it| it.with_files_of_sweep(scenario, results_path));
         let passed = self.result.tally.passed_count();
         let provenances = self
             .seed_list_provenance

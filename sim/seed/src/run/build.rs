@@ -59,7 +59,7 @@ pub(super) fn build_world(
         start_tracing(&names, nodes);
         env.scheduler.is_traced = true;
     }
-    let wall_base_ns = details.keys.top_level.date.unix_ns();
+    let wall_base_ns = details.derived_date.unwrap_or(details.keys.top_level.date).unix_ns();
     let mut world = World {
         computation: setup.cost_traces.clone().map(Computation::charged).unwrap_or_default(),
         names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),

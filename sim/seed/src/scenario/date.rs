@@ -16,7 +16,17 @@ pub struct StartDate {
 
 impl StartDate {
     /// 2026-01-01T00:00:00Z. It is fixed, so that a seed replays on any day.
-    pub(crate) const DEFAULT: StartDate = StartDate { unix_seconds: 1_767_225_600 };
+    pub const DEFAULT: StartDate = StartDate { unix_seconds: 1_767_225_600 };
+
+    /// The date at this many seconds since 1970, which must be before the year 2201.
+    pub const fn from_unix_seconds(unix_seconds: u64) -> StartDate {
+        StartDate { unix_seconds }
+    }
+
+    /// The seconds since 1970.
+    pub const fn unix_seconds(self) -> u64 {
+        self.unix_seconds
+    }
 
     pub(crate) fn unix_ns(self) -> u64 {
         self.unix_seconds * NANOS_PER_SECOND

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use host::internal::is_set_by_flag;
 
 use super::Scenario;
+use super::date::StartDate;
 use super::names::{Names, nth_values};
 use super::settings::OptionalKeys;
 use crate::aim::{Aim, aimable_entries};
@@ -44,6 +45,9 @@ pub(crate) struct Details {
     pub is_timing_probe: bool,
     /// Whether any fault acts on lookups or addresses.
     pub has_name_faults: bool,
+    /// The date that follows from the scenario's files. It is not among the effective settings, so
+    /// that new certificates do not make it another scenario.
+    pub derived_date: Option<StartDate>,
     /// What its runs have measured, if they charge computation. Copies of the scenario share it.
     pub costs: Arc<CostStore>,
 }
@@ -178,6 +182,17 @@ pub fn without_closing_faults(scenario: &Scenario) -> Scenario {
     details.keys.check.final_fault_chance = host::unit::Ratio(0);
     details.keys.check.majority_serves = false;
     scenario.clone().with_details(details)
+}
+
+/// A copy of `scenario`, which has no key `date`, whose runs start at `date`.
+pub fn with_derived_date(scenario: &Scenario, date: StartDate) -> Scenario {
+    let details = Details { derived_date: Some(date), ..Details::clone(&scenario.details()) };
+    scenario.clone().with_details(details)
+}
+
+/// The date of [`with_derived_date`].
+pub fn derived_date(scenario: &Scenario) -> Option<StartDate> {
+    scenario.details().derived_date
 }
 
 /// Whether the scenario has `computation = "charged"`.

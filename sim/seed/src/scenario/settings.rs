@@ -99,7 +99,8 @@ host::settings! {
         /// that replays such a run sets it.
         costs: Text = "";
         /// The date and time at which the run starts, in UTC: `2030-06-15`, `2030-06-15T12:00:00Z`, or
-        /// `@` and the seconds since 1970. Set it if certificates or tokens must be valid.
+        /// `@` and the seconds since 1970. If it is not set, it moves to a time at which the certificates among
+        /// the scenario's files are valid.
         date: StartDate = "2026-01-01";
     }
 

@@ -57,6 +57,7 @@ impl Shards {
             let range = parse_seed_range(&manifest.sweep.seeds)
                 .map_err(|why| Error::invalid_at(&dir, format!("invalid envelope.json: {why}")))?;
             let shard = parse_shard(&manifest.sweep.shard).unwrap_or_default();
+            merged.sweep.inputs.retain(|name, it| manifest.sweep.inputs.get(name) == Some(it));
             let budget = manifest.sweep.budget;
             merged.sweep.budget = merged.sweep.budget.take().or(budget.clone());
             all.push(ShardDirectory { dir, seeds: SeedSet::from_range(range, shard), budget });
