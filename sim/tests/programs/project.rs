@@ -86,10 +86,15 @@ fn a_command_sees_its_interpreter_and_its_libraries_in_a_hidden_directory() {
     let lib = home.join("lib").display().to_string();
     cc(&project, &["-shared", "-fPIC", "-o", &format!("{lib}/libtext.so"), "text.c"]);
     cc(&project, &["-o", "main", "main.c", "-L", &lib, "-ltext", &format!("-Wl,-rpath,{lib}")]);
-    let reports = ["./script", "./main"].map(|line| run_in(&project, line, &[], ""));
+    fs::create_dir(home.join("versions")).unwrap();
+    symlink("/usr", home.join("versions/1")).unwrap();
+    let through_link = format!("{}/versions/1/bin/echo installed", home.display());
+    let reports =
+        ["./script", "./main", through_link.as_str()].map(|line| run_in(&project, line, &[], ""));
     fs::remove_dir_all(home).unwrap();
     assert_prints(&reports[0], "interpreted");
     assert_prints(&reports[1], "linked");
+    assert_prints(&reports[2], "installed");
 }
 
 #[test]

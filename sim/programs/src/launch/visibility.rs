@@ -32,8 +32,16 @@ pub(super) fn directories_of_files(files: &[PathBuf]) -> Vec<String> {
     let detours = detours.filter_map(|path| Some(path.parent()?.canonicalize().ok()?.join("..")));
     let canonical = files.iter().filter_map(|file| file.canonicalize().ok());
     let files = files.iter().cloned().chain(canonical);
+    // An installation may be a link to another place, as pyenv's versions can be. Both are needed.
+    let with_link = |file: PathBuf| {
+        let named = installation_of(&file)?;
+        let real = named.canonicalize().ok()?;
+        let is_link = named != real && named.iter().all(|name| name != "..");
+        Some([is_link.then(|| named.to_path_buf()), Some(real)].into_iter().flatten())
+    };
     files
-        .filter_map(|file| installation_of(&file)?.canonicalize().ok())
+        .filter_map(with_link)
+        .flatten()
         .chain(detours)
         .map(|path| path.display().to_string())
         .filter(|path| path != "/")
