@@ -41,7 +41,7 @@ pub fn share_evenly<T: Ord>(items: &[(&[T], u64)], limit: u64, rng: &mut Rng) ->
 mod tests {
     use proptest::prelude::*;
 
-    use super::*;
+    use super::{Rng, share_evenly};
 
     #[test]
     fn a_rare_key_is_tried_among_many_equal_or_similar_ones() {
