@@ -20,6 +20,9 @@ struct Client {
     blocked_since: Option<Time>,
     /// Whether a request has failed since then.
     has_failed: bool,
+    /// The start of its first failed request since it last got to a write. A read that succeeds between
+    /// two failures, as one from a cache does, has not helped it.
+    failing_since: Option<Time>,
     /// The longest time in which it was blocked and no client's write was acknowledged.
     longest_ns: Time,
 }
@@ -31,6 +34,10 @@ impl Client {
     }
 
     fn on_end(&mut self, at: Time, has_failed: bool, writes: &WriteOutageTracker) {
+        if has_failed {
+            self.failing_since = self.failing_since.or(self.blocked_since);
+            self.blocked_since = self.failing_since;
+        }
         self.measure_until(at, writes);
         self.has_failed = has_failed;
         self.blocked_since = self.blocked_since.filter(|_| has_failed);
@@ -44,6 +51,7 @@ impl BlockedWriters {
         if client.blocked_since.is_none() || is_write && !client.has_failed {
             client.blocked_since = Some(at);
         }
+        client.failing_since.take_if(|_| is_write);
         client.is_writer |= is_write;
         client.open_count += 1;
     }
@@ -87,6 +95,7 @@ impl BlockedWriters {
             }
             if host.is_some() {
                 (client.open_count, client.blocked_since, client.has_failed) = (0, None, false);
+                client.failing_since = None;
             }
         }
     }

@@ -442,6 +442,7 @@ mod tests {
         let failed = (9, "get", 100, 101, Fail);
         assert_eq!(outage_of(&[failed, (9, "get", 300, 301, Fail), (9, "get", 500, 501, Ok)]), 401);
         assert_eq!(outage_of(&[failed, (9, "put", 300, 310, Ok)]), 210);
+        assert_eq!(outage_of(&[failed, (9, "get", 200, 201, Ok), (9, "get", 800, 801, Fail)]), 701);
         assert_eq!(outage_of(&[(9, "get", 100, 700, Ok)]), 600);
         assert_eq!(outage_of(&[(9, "get", 100, 5_000, Ok)]), 900, "the load ends first");
         assert_eq!(outage_of(&[(9, "get", 100, 700, Ok), (8, "put", 499, 500, Ok)]), 400);
