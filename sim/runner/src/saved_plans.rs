@@ -600,6 +600,9 @@ pub fn current_dependency_hashes(
     let lock = if lock.exists() { hash(&[lock])? } else { "none".to_string() };
     let programs = external_programs_hash(scenario).unwrap_or_default();
     let subject = ownership::subject_hash(scenario);
+    // A renewed certificate moves the date, and so makes it another run.
+    let date = seed::internal::derived_date(scenario)
+        .map(|date| ("date", date.unix_seconds().to_string()));
     let RunProvenance { version, build, scenario, .. } = RunProvenance::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [
@@ -610,7 +613,7 @@ pub fn current_dependency_hashes(
         ("scenario", scenario),
         ("subject", subject),
     ];
-    Ok(parts.map(|(name, hash)| (name.to_string(), hash)).into())
+    Ok(parts.into_iter().chain(date).map(|(name, hash)| (name.to_string(), hash)).collect())
 }
 
 /// Appends all Rust source files under `dir` to `out`, skipping `tests` and `target` directories.

@@ -89,15 +89,28 @@ pub(super) fn find_plans(
 }
 
 /// Identifies what a scenario tests, through edits of the scenario and of the code: its node, and the
-/// names of the executables and images.
+/// names of the executables, scripts and images.
 pub(super) fn subject_hash(scenario: &Scenario) -> String {
     let settings = node_settings(scenario);
     let values = settings.iter().flat_map(|it| [it.get("run"), it.get("image")]).flatten();
-    let first_words = values.filter_map(|value| shlex::split(value)?.into_iter().next());
-    let names: BTreeSet<String> = first_words
-        .filter_map(|word| Some(word.rsplit('/').next()?.split([':', '@']).next()?.to_string()))
-        .collect();
+    let names: BTreeSet<String> = values.flat_map(|value| program_names(value)).collect();
     short_hash(format!("{} {names:?}", scenario.cluster.node.0).as_bytes())
+}
+
+/// Many services share an interpreter, so the script or the module after it counts too.
+fn program_names(command: &str) -> Vec<String> {
+    const INTERPRETERS: [&str; 11] =
+        ["bash", "bun", "deno", "dotnet", "env", "java", "node", "perl", "python", "ruby", "sh"];
+    let name_of = |word: &String| {
+        word.rsplit('/').next().and_then(|it| it.split([':', '@']).next()).unwrap_or("").to_string()
+    };
+    let words = shlex::split(command).unwrap_or_default();
+    let mut names: Vec<_> = words.iter().filter(|it| !it.starts_with('-')).map(name_of).collect();
+    let is_interpreter = |name: &String| {
+        INTERPRETERS.contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+    };
+    names.truncate(names.iter().take_while(|it| is_interpreter(it)).count() + 1);
+    names
 }
 
 fn exists_elsewhere(session: &Session, name: &str) -> bool {
@@ -118,7 +131,24 @@ fn has_scenario_below(directory: &Path, name: &str) -> bool {
                 && own != "node_modules"
                 && has_scenario_below(&entry.path(), name)
         } else {
-            strip_toml_extension(&own) == Some(name) && !directory.ends_with(SAVED_PLANS_DIR)
+            strip_toml_extension(&own) == Some(name) && is_scenario(&entry.path())
         }
     })
+}
+
+/// A server's own configuration may have the name of its scenario, and so may a plan.
+fn is_scenario(path: &Path) -> bool {
+    let table = read_text_file(path).ok().and_then(|text| text.parse::<toml::Table>().ok());
+    table.is_some_and(|it| ["workload", "profile", "like"].iter().any(|key| it.contains_key(*key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn script_tells_the_programs_of_one_interpreter_apart() {
+        assert_eq!(program_names("/usr/bin/python3.11 -S app/a.py 80"), ["python3.11", "a.py"]);
+        assert_eq!(program_names("./build/store fast"), ["store"]);
+    }
 }
