@@ -25,7 +25,7 @@ pub(crate) enum ServiceResponse {
     /// The request succeeded.
     Done,
     /// Neither an error nor the protocol's word that the write has taken effect: 202 or 404 for a
-    /// delete, or `+OK` where Redis has a number. A server that lacks the command may reply so too.
+    /// delete, or `+OK` for an append or an increment. A server that lacks the command may reply so too.
     Vague,
     /// The key's value, or `None` if the key does not exist.
     Value(Option<String>),
@@ -120,9 +120,7 @@ fn decode_redis(bytes: &[u8], request: ServiceRequest<'_>) -> DecodeResult {
             (OwnedFrame::Null, ServiceRequest::Get { .. }) => ServiceResponse::Value(None),
             (OwnedFrame::Error(why), _) => ServiceResponse::Rejected(why),
             (OwnedFrame::Integer(_), _) => ServiceResponse::Done,
-            (_, ServiceRequest::Delete { .. } | ServiceRequest::RedisWrite(_)) => {
-                ServiceResponse::Vague
-            }
+            (_, ServiceRequest::RedisWrite(_)) => ServiceResponse::Vague,
             _ => ServiceResponse::Done,
         };
         (response, len)
@@ -325,8 +323,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_number_confirms_a_delete_in_redis() {
-        let response = |reply| decode_redis(reply, ServiceRequest::Delete { key: "k" });
+    fn only_a_number_confirms_an_increment() {
+        let response = |reply| decode_redis(reply, ServiceRequest::RedisWrite(&["INCR", "k"]));
         assert_eq!(response(b":1\r\n"), Ok(Some((ServiceResponse::Done, 4))));
         assert_eq!(response(b"+OK\r\n"), Ok(Some((ServiceResponse::Vague, 5))));
     }

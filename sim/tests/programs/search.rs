@@ -300,7 +300,16 @@ fn crash_or_exit_in_a_probe_fails_the_storm() {
     }
     storm(&dir, options, "large_value_exits")
         .assert_exit_and_phrases(2, &["failed in a probe", "exited with 7"]);
-    storm(&dir, options, "large_value_hangs").assert_exit_and_phrases(2, &["failed in a probe"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn silence_and_server_errors_are_no_refusals() {
+    let dir = project("probe_errors", "none");
+    for flaw in ["large_value_hangs", "large_value_is_never_answered", "large_value_gets_500"] {
+        storm(&dir, "--duration 1s --calm --seed 0", flaw)
+            .assert_exit_and_phrases(2, &["failed in a probe", "--set value_size=16KiB"]);
+    }
 }
 
 #[test]

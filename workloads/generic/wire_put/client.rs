@@ -291,7 +291,10 @@ impl WireClient {
             result,
             Some(Ok(ServiceResponse::Done | ServiceResponse::Vague | ServiceResponse::Value(_)))
         );
-        self.problem = stream.take_problem().filter(|_| !is_served);
+        // A server that does not want a request may close before the client has read its error.
+        let may_be_refusal =
+            self.doubts_deletes && matches!(&result, Some(Err(why)) if why.is_empty());
+        self.problem = stream.take_problem().filter(|_| !is_served && !may_be_refusal);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {
                 server: self.server_addr.to_string(),

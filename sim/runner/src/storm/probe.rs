@@ -27,7 +27,7 @@ const DELAYS_S: [u64; 2] = [2, 12];
 
 /// The probe asks only whether the server understands the requests, and leaves bugs in overwriting to
 /// the test.
-const PROBE_SETTINGS: [(&str, &str); 10] = [
+const PROBE_SETTINGS: [(&str, &str); 9] = [
     ("swarm.kinds_off", "100%"),
     ("workload.0.swarm", "off"),
     ("workload.0.keys", "0"),
@@ -36,7 +36,6 @@ const PROBE_SETTINGS: [(&str, &str); 10] = [
     ("workload.0.doubts_deletes", "on"),
     ("check.final_fault", "none"),
     ("check.majority_serves", "off"),
-    ("check.service_healthy", "off"),
     ("check.bounds", ""),
 ];
 
@@ -118,12 +117,20 @@ struct Probe {
     delay_s: u64,
     /// Whether new clients must be served afterwards.
     checks_recovery: bool,
+    /// Whether each request must be answered or refused.
+    checks_errors: bool,
 }
 
 impl Probe {
     fn plain(delay_s: u64) -> Probe {
         let abilities = ServerAbilities::default();
-        Probe { abilities, write_count: WRITE_COUNT, delay_s, checks_recovery: false }
+        Probe {
+            abilities,
+            write_count: WRITE_COUNT,
+            delay_s,
+            checks_recovery: false,
+            checks_errors: false,
+        }
     }
 
     fn settings(self) -> Settings {
@@ -134,6 +141,7 @@ impl Probe {
         let load = load.into_iter().chain(self.abilities.settings()).chain(reads);
         let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
         settings.push(("check.service_recovers".into(), self.checks_recovery.to_string()));
+        settings.push(("check.service_healthy".into(), self.checks_errors.to_string()));
         settings.push(("duration".into(), format!("{}s", self.delay_s + 10)));
         settings.extend(load.map(|(key, value)| (format!("workload.0.{key}"), value)));
         settings
@@ -231,7 +239,9 @@ impl Prober<'_> {
         for delay_s in DELAYS_S {
             // The new version may start slowly, or only on the data of the previous one.
             let plain = self.run(Probe::plain(delay_s), &mut Findings::default())?;
-            if has_passed(&plain) || plain.outcome.class == Some(FailureClass::Safety) {
+            if has_passed(&plain)
+                || matches!(plain.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
+            {
                 let ProbeReport { abilities: new, failure, .. } = self.probe_server()?;
                 let old = report.abilities;
                 if failure.is_some() {
@@ -274,8 +284,9 @@ impl Prober<'_> {
         let run = self.run(probe, findings)?;
         let problem = describe_problem(&run, findings.tolerated);
         if problem.is_some() && run.outcome.verdict != Verdict::Fail && !has_answered_all(&run) {
-            // Closing a connection is a way to refuse. A server that serves nothing more has failed.
-            self.run(Probe { checks_recovery: true, ..probe }, findings)?;
+            // Only a server with a limit on connections may refuse by keeping a client waiting.
+            let checks_errors = probe.abilities.in_flight.is_none() && findings.tolerated == 0;
+            self.run(Probe { checks_recovery: true, checks_errors, ..probe }, findings)?;
         }
         Ok(problem)
     }

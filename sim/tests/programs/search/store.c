@@ -149,6 +149,8 @@ static void serve(int fd) {
     if (has("last_key_unreadable") && has_recovered && strstr(request, "-new3 ")) return reply(fd, 500, "", 0);
     if (has("large_value_exits") && length > 70000) exit(7);
     if (has("large_value_hangs") && length > 70000) pause();
+    if (has("large_value_is_never_answered") && length > 70000 && dup(fd) >= 0) return;
+    if (has("large_value_gets_500") && length > 70000) return reply(fd, 500, "", 0);
     struct entry *old = find(header.key);
     if (request[0] == 'G') {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
