@@ -11,7 +11,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use host::settings::Setting;
-use seed::internal::derived_date;
+use seed::internal::{StartDate, derived_date};
 use seed::scenario::Scenario;
 use serde::Serialize;
 
@@ -204,7 +204,10 @@ impl RunProvenance {
         if self.inputs.get(DATE) != current.inputs.get(DATE) {
             all.push((
                 "another date",
-                Some("the date, which follows from the certificates".into()),
+                Some(format!(
+                    "the date, which follows from the certificates; `--set date={}` restores it",
+                    self.inputs.get(DATE).cloned().unwrap_or_else(|| StartDate::DEFAULT.show())
+                )),
             ));
         }
         let mut paths: Vec<&str> = Vec::new();

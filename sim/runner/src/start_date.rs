@@ -74,7 +74,8 @@ fn choose(named: &[Validity], nearby: &[Validity]) -> Option<u64> {
     let Validity { not_before, not_after } = all.into_iter().map(|(_, it)| *it).reduce(narrow)?;
     // The margin is for clocks that are behind. Certificates of the same day give the same midnight.
     let midnight = (not_before / DAY_SECONDS + 2) * DAY_SECONDS;
-    (not_before > StartDate::DEFAULT.unix_seconds())
+    // A certificate of the first day was made in a run, and exported.
+    (not_before > StartDate::DEFAULT.unix_seconds() + DAY_SECONDS)
         .then(|| midnight.min(not_before.midpoint(not_after)))
 }
 

@@ -62,7 +62,11 @@ fn an_ignored_burst_warns_and_changes_nothing_else() {
     let output = traced_run(&directory, "");
     output.assert_exit_and_phrases(
         0,
-        &["warning: the thread `computation` on n1 computed for", "in crunch", "computation=charged"],
+        &[
+            "warning: the thread `computation` on n1 computed for",
+            "in crunch",
+            "computation=charged",
+        ],
     );
     assert!(number_after(&output, "computed for") >= 100);
     assert!(number_after(&output, "client waited") <= 1);

@@ -117,6 +117,8 @@ impl Project {
         let mut written = &files_below(&self.directory) - &self.inputs;
         // The unpacked image is large, and is older than any value.
         written.retain(|path| !path.starts_with(self.directory.join("state/images")));
+        // An export has the project's ordinary files, of which the programs compare with this one.
+        written.retain(|path| !path.ends_with("data/expected"));
         assert!(written.iter().any(|path| path.ends_with("results.jsonl")), "{written:?}");
         written.retain(|path| String::from_utf8_lossy(&fs::read(path).unwrap()).contains(MARKER));
         assert_eq!(written, BTreeSet::new());
@@ -173,7 +175,10 @@ fn no_file_of_any_command_has_the_marker() {
     project.run(&format!("{tune} --choose cluster.config.processors {COMMAND}"), 5);
     let check = r#"--check 'test -n "$TOKEN" && { ! test -e saved || grep -q all saved; }'"#;
     let save = r#"sh -c 'grep -qxF -e "$TOKEN" expected && echo all > saved'"#;
-    project.run(&format!("crash --env TOKEN --jobs 1 --format json {check} -- {save}"), 1);
+    project.run(
+        &format!("crash --env TOKEN --jobs 1 --export states --format json {check} -- {save}"),
+        1,
+    );
     project.assert_no_file_has_marker();
 }
 

@@ -1,5 +1,5 @@
 //! Writes simulated files to a real directory. Holes, hard links, permissions and modification times
-//! are kept. Sockets are omitted.
+//! are kept. Sockets and `.env` files are omitted.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -43,7 +43,8 @@ pub(super) fn write_tree(
     fs::create_dir_all(directory).map_err(|error| Error::io(directory, &error))?;
     let mut first_paths = BTreeMap::new();
     for (path, number) in tree.walk() {
-        if omitted.contains(&path) && !tree[number].is_directory() {
+        // The copy of a project has its `.env`.
+        if (omitted.contains(&path) || path.ends_with(".env")) && !tree[number].is_directory() {
             continue;
         }
         let Some(inside) = path.strip_prefix(top).ok().filter(|it| !it.as_os_str().is_empty())
