@@ -43,7 +43,7 @@ use crate::shared::MadsimPlugin;
 use crate::unsupported;
 use crate::world::MadsimFsState;
 
-/// Takes the seed, and calls the executor of its run exactly once.
+/// Takes the seed, and calls a part of its run exactly once.
 type ExecutorWrapper = fn(u64, &mut dyn FnMut());
 
 static EXECUTOR_WRAPPER: OnceLock<ExecutorWrapper> = OnceLock::new();
@@ -429,10 +429,12 @@ fn run_on_this_thread(
     // Use the handle, because the runtime's own `block_on` would never resume after a yield.
     let (mut world, history, mut report, canary) =
         tokio_runtime.handle().block_on(tokio_real::task::unconstrained(main));
-    for body in world.env.scheduler.drain_futures() {
-        // The run is over, so a panic in a node's `Drop` is ignored.
-        let _ = catch_node_panic(|| drop(body));
-    }
+    call_wrapped(options.seed, || {
+        for body in world.env.scheduler.drain_futures() {
+            // The run is over, so a panic in a node's `Drop` is ignored.
+            let _ = catch_node_panic(|| drop(body));
+        }
+    });
     // An escape often leads to a panic, whose message says less about the cause.
     report.scenario_error = crate::escape::take_escape().or(report.scenario_error);
     if tokio_runtime.metrics().num_alive_tasks() > 0 {
