@@ -14,6 +14,7 @@ use kernel::outcome::exit;
 
 /// The exit code of the last error that [`defer_error`] has printed.
 static DEFERRED_EXIT_CODE: AtomicI32 = AtomicI32::new(exit::OK);
+static HAS_STDOUT_FAILED: AtomicBool = AtomicBool::new(false);
 
 /// Prints the error of an output, such as a report on a full disk, and lets the command go on to its
 /// verdict. The command still cannot pass; see [`final_exit_code`].
@@ -29,18 +30,27 @@ pub fn final_exit_code(code: i32) -> i32 {
     worst_exit_code([code, DEFERRED_EXIT_CODE.load(Ordering::Relaxed)])
 }
 
+/// Writes a part of a stream that may go on for hours. Once its reader has gone, as in `--logs | head`,
+/// the command ends without a verdict, and with the exit code that a shell shows for SIGPIPE.
+pub(crate) fn stream_to_stdout(text: &str) {
+    const KILLED_BY_SIGPIPE: i32 = 128 + 13;
+    print_stdout(text);
+    if HAS_STDOUT_FAILED.load(Ordering::Relaxed) && final_exit_code(exit::OK) == exit::OK {
+        kernel::internal::exit_process(KILLED_BY_SIGPIPE);
+    }
+}
+
 /// Writes results to stdout, unless an earlier write has failed.
 pub fn print_stdout(text: &str) {
-    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
     let mut stdout = io::stdout().lock();
-    if HAS_FAILED.load(Ordering::Relaxed) {
+    if HAS_STDOUT_FAILED.load(Ordering::Relaxed) {
         return;
     }
     let written = stdout
         .write_all(escape_controls(text, ColourMode::for_stdout()).as_bytes())
         .and_then(|()| stdout.flush());
     if let Err(error) = written {
-        HAS_FAILED.store(true, Ordering::Relaxed);
+        HAS_STDOUT_FAILED.store(true, Ordering::Relaxed);
         if error.kind() != ErrorKind::BrokenPipe {
             defer_error(Err(Error::new(exit::IO, format!("cannot write to stdout: {error}"))));
         }

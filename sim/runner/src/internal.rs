@@ -11,7 +11,8 @@ pub use seed::internal::{
 };
 pub use seed::internal::{
     Cancellation, Death, DeathCause, Facility, FinalLoss, IDLE_GAP_NS, RunError, SiteId, ci_weight,
-    drawn_settings, explicit_settings, fitted_range_of, groups_by_host, try_run_until, with_sites,
+    drawn_settings, exit_process, explicit_settings, fitted_range_of, groups_by_host,
+    try_run_until, with_sites,
 };
 use seed::observe::{ObservedActivity, Observer, RunObservers};
 use seed::outcome::{Outcome, OutcomeWithEvidence};

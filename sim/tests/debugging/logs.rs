@@ -94,7 +94,7 @@ fn lines_arrive_during_the_run_and_a_closed_pipe_ends_it() {
     let mut run = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let first = BufReader::new(run.stdout.take().unwrap()).lines().next();
     let output = run.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    assert!(output.status.code() == Some(141) && output.stderr.is_empty(), "{output:?}");
     assert!(first.unwrap().unwrap().contains(" out | "));
 }
 

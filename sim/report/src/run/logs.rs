@@ -19,7 +19,7 @@ use kernel::parallel::lock_ignoring_poison;
 pub use pattern::LogPattern;
 
 use super::labels::HostLabels;
-use crate::terminal::{print_stderr, print_stdout};
+use crate::terminal::{print_stderr, stream_to_stdout};
 use crate::text::format_instant;
 
 /// This build has no regular expressions, so a filter's pattern is always `None`.
@@ -107,7 +107,7 @@ impl LogSink for LogWriter {
         }
         let text = format_line(&line, &self.labels);
         match &self.destination {
-            LogDestination::Stdout => print_stdout(&text),
+            LogDestination::Stdout => stream_to_stdout(&text),
             LogDestination::Stderr => print_stderr(&text),
             LogDestination::Directory(directory) => {
                 self.append(&host_file(directory, line.host), &text);
