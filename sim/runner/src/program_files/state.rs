@@ -64,15 +64,20 @@ impl State {
         let state = State::now(path, access);
         let own = metadata(path, access);
         let period = start..SystemTime::now();
+        let has_directory_changed = || {
+            let directory = path.parent().and_then(|it| it.metadata().ok());
+            directory.is_some_and(|it| is_changed_in(&it, &period))
+        };
+        // A hard link that a build tool makes elsewhere changes only the ctime.
+        let is_only_linked = |it: &Metadata| {
+            let is_old = it.modified().is_ok_and(|at| at < start);
+            it.is_file() && it.nlink() > 1 && is_old && !has_directory_changed()
+        };
         let has_changed = match own {
             _ if access == Access::Command => false,
             Some(it) if access == Access::FailedLookup => is_changed_in(&it, &period),
-            Some(it) => is_new_in(&it, &period),
-            None if access != Access::FailedLookup => {
-                let directory = path.parent().and_then(|it| it.metadata().ok());
-                directory.is_some_and(|it| is_changed_in(&it, &period))
-            }
-            None => false,
+            Some(it) => is_new_in(&it, &period) && !is_only_linked(&it),
+            None => access != Access::FailedLookup && has_directory_changed(),
         };
         if has_changed { State::Unknown } else { state }
     }

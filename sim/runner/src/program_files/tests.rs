@@ -92,6 +92,8 @@ fn file_that_changes_during_a_run_is_not_vouched_for() {
     project.assert_changed(Some("removed"));
     project.run(&[("created", Access::FailedLookup)], || project.write("created", "new"));
     project.assert_changed(Some("created"));
+    let link = || fs::hard_link(path("d/a"), path("link")).unwrap();
+    assert!(project.run(&[("d/a", Access::Read)], link));
     project.run(&[("d", Access::Lookup)], || project.write("d/b", "new"));
     project.assert_changed(None);
 }
