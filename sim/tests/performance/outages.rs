@@ -72,7 +72,7 @@ fn message_that_needs_no_reply_is_no_stall() {
 
 #[test]
 fn request_that_precedes_each_write_shows_the_outage() {
-    for step in ["read", "login", "failing_login", "retried_login"] {
+    for step in ["read", "login", "failing_login", "retried_login", "backoff"] {
         let stalled = run(&format!("stalled_{step}"), &format!("after {step}"), 2, 6);
         assert!((1_800.0..2_300.0).contains(&outage_ms(&stalled)), "{step}: {stalled}");
     }

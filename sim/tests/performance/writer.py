@@ -55,6 +55,11 @@ def write_after(step: str) -> None:
             log("invoke", "read", None)
             request(0.5)
             log("ok", "read", None)
+        elif step == "backoff":
+            try:
+                request(0.3)
+            except OSError:
+                time.sleep(1.7)
         elif step == "retried_login":
             retry()
         else:

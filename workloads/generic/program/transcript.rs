@@ -153,7 +153,7 @@ impl ClientOutputRecorder {
     /// The stalled requests that the end of the load interrupts, unless an invocation shows them.
     pub(super) fn take_unprinted_attempt(&self, now_ns: u64) -> Option<ObservedAttempt> {
         if self.activity.prints_invocations {
-            return self.take_unprinted_stall(Some(now_ns), false);
+            return self.take_unprinted_stall(now_ns, true, false);
         }
         // A client that is not waiting is between two retries, or has nothing left to do.
         let ended_ns = self.contacts.current_wait(now_ns).map(|_| now_ns);
@@ -164,10 +164,11 @@ impl ClientOutputRecorder {
     /// The requests that were not served between two printed operations, as when a client reconnects.
     fn take_unprinted_stall(
         &self,
-        cut_off_at_ns: Option<u64>,
+        now_ns: u64,
+        is_cut_off: bool,
         has_command_failed: bool,
     ) -> Option<ObservedAttempt> {
-        let times = self.contacts.take_unserved_times(cut_off_at_ns);
+        let times = self.contacts.take_unserved_times(now_ns, is_cut_off);
         let (began_ns, ended_ns) = times.filter(|_| self.open_operations.is_empty())?;
         let waited_ns = ended_ns - began_ns;
         let attempt = ObservedAttempt {
@@ -180,7 +181,9 @@ impl ClientOutputRecorder {
     }
 
     fn record_unprinted_stall(&self, has_command_failed: bool) {
-        if let Some(attempt) = self.take_unprinted_stall(None, has_command_failed) {
+        if let Some(attempt) =
+            self.take_unprinted_stall(self.recorder.now_ns(), false, has_command_failed)
+        {
             self.recorder.record_attempt(attempt, false);
         }
     }

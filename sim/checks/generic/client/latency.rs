@@ -422,7 +422,7 @@ mod tests {
         use OpOutcome::{Fail, Ok};
         // After a write at 0, each operation has its host, kind, start, end and outcome.
         let outage_of = |operations: &[(usize, &str, Time, Time, OpOutcome)]| {
-            let mut check = LatencyMetrics::default();
+            let mut check = LatencyMetrics { load_began_at: Some(0), ..LatencyMetrics::default() };
             let mut events = Vec::new();
             let all = [(9, "put", 0, 1, Ok)].into_iter().chain(operations.iter().copied());
             for (id, (host, kind, began, ended, outcome)) in (0..).zip(all) {

@@ -69,6 +69,8 @@ struct Contacts {
     request_times_ns: Option<(u64, u64)>,
     /// From the first to the last exchange that failed or stalled, since `take_unserved_times`.
     unserved_times_ns: Option<(u64, u64)>,
+    /// Whether the last exchange failed, so that the client may be backing off.
+    is_backing_off: bool,
     /// The last reply that reported a failure of the server, with the server.
     last_error: Option<(SocketAddr, String)>,
     failures: FailureCounts,
@@ -82,8 +84,15 @@ impl Contacts {
         self.unserved_times_ns = Some((first_ns, ended_ns));
     }
 
+    fn end_backoff(&mut self, now_ns: u64) {
+        if std::mem::take(&mut self.is_backing_off) {
+            self.on_unserved(now_ns, now_ns);
+        }
+    }
+
     fn on_request(&mut self, now_ns: Option<u64>) {
         let Some(now_ns) = now_ns else { return };
+        self.end_backoff(now_ns);
         self.request_times_ns.get_or_insert((now_ns, now_ns)).1 = now_ns;
     }
 }
@@ -164,13 +173,14 @@ impl ServerContacts {
     }
 
     /// When the first exchange that failed or stalled since the last call began, and when the last ended.
-    /// With `cut_off_at_ns`, that includes the latest request if it is still waiting then.
-    pub fn take_unserved_times(&self, cut_off_at_ns: Option<u64>) -> Option<(u64, u64)> {
+    /// That includes the pause after a failure, and with `is_cut_off` the wait of the latest request.
+    pub fn take_unserved_times(&self, now_ns: u64, is_cut_off: bool) -> Option<(u64, u64)> {
         let mut contacts = self.0.lock();
+        contacts.end_backoff(now_ns);
         // An earlier request that waits, such as a subscription, has not held the client up.
         let latest_ns = contacts.request_times_ns.map(|(_, last_ns)| last_ns);
         let is_waiting = contacts.connections.values().any(|it| it.waiting_since_ns == latest_ns);
-        if let Some((since_ns, now_ns)) = latest_ns.zip(cut_off_at_ns).filter(|_| is_waiting) {
+        if let Some(since_ns) = latest_ns.filter(|_| is_cut_off && is_waiting) {
             contacts.on_unserved(since_ns, now_ns);
         }
         contacts.unserved_times_ns.take()
@@ -315,7 +325,8 @@ impl Contact {
                 }
                 (None, None) => Response::Reply,
             };
-            if response != Response::Reply {
+            contacts.is_backing_off = response != Response::Reply;
+            if contacts.is_backing_off {
                 self.record_unserved(&mut contacts, 0);
             }
             contacts.last_responses.insert(self.server, response);
@@ -332,8 +343,11 @@ impl Drop for Contact {
         if has_given_up && connection.has_had_reply {
             contacts.last_responses.insert(self.server, Response::NoReply);
         }
-        if has_given_up || !connection.has_had_reply {
+        if has_given_up || !connection.is_established {
+            contacts.is_backing_off = true;
             self.record_unserved(&mut contacts, 0);
+        }
+        if has_given_up || !connection.has_had_reply {
             let response =
                 if connection.is_established { Response::NoReply } else { Response::NoConnection };
             response
