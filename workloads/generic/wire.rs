@@ -151,8 +151,8 @@ fn interpret_http(response: HttpResponse, request: ServiceRequest<'_>) -> Servic
     let body = utf8_lossy(response.body);
     match (response.status, request) {
         (200..=299, ServiceRequest::Get { .. }) => ServiceResponse::Value(Some(body)),
-        (404, ServiceRequest::Get { .. }) => ServiceResponse::Value(None),
-        (202 | 404, ServiceRequest::Delete { .. }) => ServiceResponse::Vague,
+        (404 | 410, ServiceRequest::Get { .. }) => ServiceResponse::Value(None),
+        (202 | 404 | 410, ServiceRequest::Delete { .. }) => ServiceResponse::Vague,
         (200..=299, _) => ServiceResponse::Done,
         (500.., _) => ServiceResponse::Indeterminate(body),
         (status, _) => ServiceResponse::Rejected(format!("{status} {body}")),
@@ -320,6 +320,12 @@ mod tests {
         let refused = decode_redis(b"-READONLY no\r\n", GET).unwrap().unwrap().0;
         assert_eq!(refused, ServiceResponse::Rejected("READONLY no".into()));
         assert_eq!(decode_memcached(b"STORED\r\n"), Ok(Some((ServiceResponse::Done, 8))));
+    }
+
+    #[test]
+    fn key_that_is_gone_is_missing() {
+        let gone = HttpResponse { status: 410, ..HttpResponse::default() };
+        assert_eq!(interpret_http(gone, GET), ServiceResponse::Value(None));
     }
 
     #[test]

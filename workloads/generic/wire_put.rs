@@ -255,7 +255,10 @@ impl WorkloadRun for WirePutLoad {
                 std::mem::take(&mut state.interrupted_keys)
             });
             interrupted_keys.retain(|_| self.has_inspection());
-            if let Some(value) = Probe::new(params, &client, stage, interrupted_keys).run().await {
+            let last_label = self.with_state(&client, |state| state.last_write.clone()?.1);
+            let value_size = last_label.and_then(|it| value::size_of(&it)).unwrap_or(0) as u64;
+            let probe = Probe::new(params, &client, stage, interrupted_keys, value_size);
+            if let Some(value) = probe.run().await {
                 let key = KeyId::of_probe(params.keys, stage).name(&client);
                 self.with_state(&client, |state| state.last_write = Some((key, Some(value))));
             }

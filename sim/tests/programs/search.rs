@@ -241,7 +241,7 @@ fn delete_that_a_server_acknowledges_must_take_effect() {
     for server in ["unknown_method_gets_200", "any_method_is_a_put"] {
         storm(&dir, options, server).assert_exit_and_phrases(
             1,
-            &["failed in a probe", "acknowledged writes lost", "--set deletes=0%"],
+            &["failed in a probe", "acked_durable", "--set deletes=0%"],
         );
     }
     storm(&dir, &format!("{options} deletes=0%"), "unknown_method_gets_200")
@@ -494,4 +494,13 @@ fn a_short_search_finds_the_rare_operation_and_aims_a_run() {
     let (_, summary) = sweep(&dir, "--seeds 0..6 --search --jobs 1");
     assert!(summary["aimed"].as_u64() > Some(0), "{summary}");
     assert!(summary["sites"]["unlink log"].is_object(), "{summary}");
+}
+
+#[test]
+fn new_clients_do_not_sync_what_large_values_left_unsynced() {
+    let dir = project("masked_large", "large_value_without_fsync");
+    let settings =
+        "fault.0.chance=0% count=4 clients=1 value_size=128KiB check.service_recovers=true";
+    dir.run_wavetank(&format!("sweep test.toml --seeds 0..6 --jobs 1 --set {settings}"))
+        .assert_exit_and_phrases(1, &["acked_durable"]);
 }

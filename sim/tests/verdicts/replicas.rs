@@ -168,7 +168,7 @@ fn the_majority_must_serve_only_if_the_scenario_says_so() {
 #[test]
 fn damage_that_a_restart_would_repair_fails() {
     let dir = project("memory", &STORE);
-    dir.storm_store("stops_reading", "--calm --seed 0")
+    dir.storm_store("stops_reading", "--calm --seed 0 --set value_size=0B deletes=0%")
         .assert_exit_and_phrases(2, &["before any new write", "the reader has stopped"]);
     dir.storm_store("mislays_new_keys", "--calm --seed 0 --set in_flight=1")
         .assert_exit_and_phrases(1, &["linearizable", "-> null"]);

@@ -36,7 +36,7 @@ async fn ask(host: &str) -> std::io::Result<Vec<u8>> {
 
 /// Prints the reply in each of three seeds, which all runs of that seed must agree on.
 #[test]
-#[ignore = "another test runs it"]
+#[ignore = "a fixture"]
 fn fixture() {
     // The time of the reply tells the seeds apart.
     static REPLIES: Mutex<BTreeMap<Duration, BTreeSet<Vec<u8>>>> = Mutex::new(BTreeMap::new());

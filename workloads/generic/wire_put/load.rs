@@ -199,7 +199,15 @@ impl<'a> ClientLoad<'a> {
         });
         let sent_ns = self.now_ns();
         lock(&load.suspects).on_request(&connection.host, sent_ns);
-        let label = |size| value::label(format!("op{op}-{}", client.host.name()), size);
+        // If large values break the server, a small one first shows that the test itself is right.
+        let starts_small =
+            load.params.doubts_deletes && load.with_state(client, |it| it.last_write.is_none());
+        let label = |size| {
+            value::label(
+                format!("op{op}-{}", client.host.name()),
+                if starts_small { 0 } else { size },
+            )
+        };
         let outcome = match (step.value_size, step.key) {
             (None, _) => connection.delete(id, &key).await,
             (Some(_), KeyId::Incremented(_)) => connection.increment(id, &key).await,

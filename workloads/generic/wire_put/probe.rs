@@ -12,6 +12,7 @@ use seed::workload::Client;
 
 use super::client::{SendOutcome, WireClient};
 use super::keys::KeyId;
+use super::value::{abbreviate, label};
 use super::{RETRY_PAUSE, WirePutParams};
 use crate::generic::reporter::HistoryRecorder;
 use crate::generic::wire::{ServiceRequest, ServiceResponse};
@@ -26,6 +27,9 @@ pub(super) struct Probe<'a> {
     /// The keys whose last put got no response. They are read first, because the server may still
     /// hold their locks.
     interrupted_keys: BTreeSet<String>,
+    /// That of the client's last write. A small one could sync what a large one has left unsynced,
+    /// just before the final power loss.
+    value_size: u64,
     /// The value of the fresh key, once it is written. A read of it may lag.
     acknowledged_value: Option<String>,
     /// The other host that has acknowledged the marker, if the client's own is a replica.
@@ -48,6 +52,7 @@ impl<'a> Probe<'a> {
         client: &'a Client,
         stage: ProbeStage,
         interrupted_keys: BTreeSet<String>,
+        value_size: u64,
     ) -> Probe<'a> {
         let next_use = KeyUse::ReadFresh;
         Probe {
@@ -55,6 +60,7 @@ impl<'a> Probe<'a> {
             client,
             stage,
             interrupted_keys,
+            value_size,
             acknowledged_value: None,
             next_use,
             primary: None,
@@ -141,7 +147,7 @@ impl<'a> Probe<'a> {
             let result = self.test_as_replica(connection, recorder, attempt, false).await;
             return result.map_err(|detail| format!("{} refuses writes{detail}", connection.host));
         }
-        let value = format!("new{attempt}-{}", self.client.host.name());
+        let value = label(format!("new{attempt}-{}", self.client.host.name()), self.value_size);
         let outcome = connection.put(attempt, &key, &value).await;
         if outcome.is_success() {
             self.acknowledged_value = Some(value.clone());
@@ -167,7 +173,8 @@ impl<'a> Probe<'a> {
         let is_before_final_fault = self.stage != ProbeStage::AfterReadBack;
         if self.next_use == KeyUse::ReadFresh && self.params.reads.0 > 0 {
             match connection.get(attempt, key).await {
-                SendOutcome::Response(ServiceResponse::Value(Some(found))) if found == value => {}
+                SendOutcome::Response(ServiceResponse::Value(Some(found)))
+                    if abbreviate(&found) == value => {}
                 outcome if outcome.is_redirect() => {}
                 // The final fault must follow the write closely, so a read that lags is not repeated.
                 outcome if is_before_final_fault && outcome.is_success() => {}

@@ -14,7 +14,7 @@ pub(super) fn label(name: String, size: u64) -> String {
     if size > padded.len() as u64 { padded } else { name }
 }
 
-fn size_of(label: &str) -> Option<usize> {
+pub(super) fn size_of(label: &str) -> Option<usize> {
     label.rsplit_once('*')?.1.parse().ok()
 }
 

@@ -66,6 +66,7 @@ static struct entry *apply(const struct header *header, const char *value) {
 }
 
 static void append(int fd, const struct entry *first, int count) {
+    int skips_fsync = has("no_fsync") || (has("large_value_without_fsync") && count == 1 && value_bytes(&first->header) > 70000);
     char *records = NULL;
     size_t size = 0;
     FILE *stream = open_memstream(&records, &size);
@@ -74,7 +75,7 @@ static void append(int fd, const struct entry *first, int count) {
         fwrite(entry->value, 1, value_bytes(&entry->header), stream);
     }
     fclose(stream);
-    require(write(fd, records, size) == (ssize_t)size && (has("no_fsync") || fsync(fd) == 0));
+    require(write(fd, records, size) == (ssize_t)size && (skips_fsync || fsync(fd) == 0));
     free(records);
 }
 
