@@ -189,6 +189,8 @@ struct ClientState {
     touched_keys: BTreeSet<KeyId>,
     /// The key of its last acknowledged write, and what a read of it then returns.
     last_write: Option<(String, Option<String>)>,
+    /// Whether it has begun a write, and none has failed since it began the latest.
+    is_served: bool,
     /// What its inspection has found, until new writes have been tried.
     divergences: Vec<Divergence>,
 }

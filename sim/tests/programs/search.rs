@@ -299,7 +299,7 @@ fn crash_or_exit_in_a_probe_fails_the_storm() {
         storm(&dir, options, flaw).assert_exit_and_phrases(3, &["failed in a probe", signal]);
     }
     storm(&dir, options, "large_value_exits")
-        .assert_exit_and_phrases(2, &["failed in a probe", "exited with 7"]);
+        .assert_exit_and_phrases(3, &["failed in a probe", "exited with 7"]);
 }
 
 #[test]

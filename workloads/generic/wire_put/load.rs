@@ -199,14 +199,12 @@ impl<'a> ClientLoad<'a> {
         });
         let sent_ns = self.now_ns();
         lock(&load.suspects).on_request(&connection.host, sent_ns);
-        // If large values break the server, a small one first shows that the test itself is right.
-        let starts_small =
-            load.params.doubts_deletes && load.with_state(client, |it| it.last_write.is_none());
+        // A probe's first value is small, and so is the one after a failure. Otherwise a server that
+        // fails for all large values would look like a mistake in the test.
+        let is_served = load.with_state(client, |it| std::mem::replace(&mut it.is_served, true));
+        let is_small = load.params.doubts_deletes && !is_served;
         let label = |size| {
-            value::label(
-                format!("op{op}-{}", client.host.name()),
-                if starts_small { 0 } else { size },
-            )
+            value::label(format!("op{op}-{}", client.host.name()), if is_small { 0 } else { size })
         };
         let outcome = match (step.value_size, step.key) {
             (None, _) => connection.delete(id, &key).await,
@@ -216,6 +214,7 @@ impl<'a> ClientLoad<'a> {
         };
         self.on_outcome(&connection.host, &outcome);
         load.with_state(client, |state| {
+            state.is_served &= outcome.is_success();
             if outcome.is_success() {
                 let is_counter = matches!(step.key, KeyId::Incremented(_));
                 let value =

@@ -15,6 +15,9 @@ use super::hosts::format_endpoint;
 /// messages that get no reply, such as PostgreSQL's `Terminate`, but then close immediately.
 const REPLY_WAIT_MIN_NS: u64 = 200_000_000;
 
+/// A client that closes a new connection sooner after its request has not waited for a reply.
+const TIMEOUT_MIN_NS: u64 = 20_000_000;
+
 /// A status is within this many bytes from the start of a reply.
 const STATUS_BYTES_MAX: usize = 64;
 
@@ -338,14 +341,16 @@ impl Drop for Contact {
     fn drop(&mut self) {
         self.monitor(|monitor, now_ns| monitor.silence(now_ns));
         let mut contacts = self.contacts.0.lock();
-        let has_given_up = self.end_wait(&mut contacts).is_some_and(|ns| ns >= REPLY_WAIT_MIN_NS);
+        let waited_ns = self.end_wait(&mut contacts).unwrap_or(0);
+        let has_given_up = waited_ns >= REPLY_WAIT_MIN_NS;
         let Some(connection) = contacts.connections.remove(&self.id) else { return };
         if has_given_up && connection.has_had_reply {
             contacts.last_responses.insert(self.server, Response::NoReply);
         }
-        if has_given_up || !connection.is_established {
+        let has_timed_out = !connection.has_had_reply && waited_ns >= TIMEOUT_MIN_NS;
+        if has_given_up || has_timed_out || !connection.is_established {
             contacts.is_backing_off = true;
-            self.record_unserved(&mut contacts, 0);
+            self.record_unserved(&mut contacts, waited_ns);
         }
         if has_given_up || !connection.has_had_reply {
             let response =

@@ -17,7 +17,7 @@ const VALUE_SIZES: [u64; 5] = [128 << 10, 16 << 10, 4 << 10, 1 << 10, 100];
 /// The most deletes that a seed has among its writes.
 const DELETES: &str = "40%";
 /// The writes of a probe. A value is sent many times, because how the network splits it varies.
-const WRITE_COUNT: u64 = 32;
+const WRITE_COUNT: u64 = 40;
 /// The writes of a probe for which that does not matter.
 const FEW_WRITES: u64 = 4;
 /// The Redis commands that show a write that is applied twice, the better one first.
@@ -138,7 +138,9 @@ impl Probe {
             [("count", self.write_count.to_string()), ("delay", format!("{}s", self.delay_s))];
         // The search for loops reads from each host.
         let reads = self.abilities.is_quiet_when_idle.then(|| ("reads", "25%".into()));
-        let load = load.into_iter().chain(self.abilities.settings()).chain(reads);
+        // A request that the client gives up on might still have been answered.
+        let timeout = self.checks_errors.then(|| ("within", "2min".into()));
+        let load = load.into_iter().chain(self.abilities.settings()).chain(reads).chain(timeout);
         let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
         settings.push(("check.service_recovers".into(), self.checks_recovery.to_string()));
         settings.push(("check.service_healthy".into(), self.checks_errors.to_string()));
