@@ -138,9 +138,7 @@ impl Probe {
             [("count", self.write_count.to_string()), ("delay", format!("{}s", self.delay_s))];
         // The search for loops reads from each host.
         let reads = self.abilities.is_quiet_when_idle.then(|| ("reads", "25%".into()));
-        // A request that the client gives up on might still have been answered.
-        let timeout = self.checks_errors.then(|| ("within", "2min".into()));
-        let load = load.into_iter().chain(self.abilities.settings()).chain(reads).chain(timeout);
+        let load = load.into_iter().chain(self.abilities.settings()).chain(reads);
         let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
         settings.push(("check.service_recovers".into(), self.checks_recovery.to_string()));
         settings.push(("check.service_healthy".into(), self.checks_errors.to_string()));
@@ -232,6 +230,8 @@ impl Prober<'_> {
             let opt_out = probe.abilities.opt_out(report.abilities);
             report.failure = Some(ProbeFailure { settings, opt_out });
             report.omissions.clear();
+            // Any other load in the scenario would make its seed 0 another run than the probe.
+            report.abilities = probe.abilities;
         }
         Ok(report)
     }
@@ -248,6 +248,7 @@ impl Prober<'_> {
                 let old = report.abilities;
                 if failure.is_some() {
                     report.omissions.clear();
+                    report.abilities = new;
                 } else if new.value_size < old.value_size || old.deletes && !new.deletes {
                     let text = "a verdict on the deletes or values that only the new version refuses; the seeds send them";
                     report.omissions.push(text.into());
