@@ -93,7 +93,11 @@ fn write_inode(inode: &Inode, path: &Path, to_real: &dyn Fn(&Path) -> PathBuf) -
 }
 
 /// The files of all hosts at the instant at which a run took its snapshot.
-pub struct ClusterFiles(Arc<Probe>, Arc<Scenario>);
+pub struct ClusterFiles {
+    probe: Arc<Probe>,
+    /// By host: the paths of its secrets, configs and read-only mounts.
+    inputs: BTreeMap<String, Vec<PathBuf>>,
+}
 
 impl ClusterFiles {
     /// Runs a seed whose options have `look_at`.
@@ -105,24 +109,25 @@ impl ClusterFiles {
         let probe = Arc::<Probe>::default();
         let run =
             run_seed_attached(session, scenario, options, RunObservers::default(), probe.clone())?;
-        Ok((run.outcome, ClusterFiles(probe, scenario.clone())))
+        let hosts = program_hosts(scenario).into_iter();
+        let inputs = hosts.map(|host| (host.clone(), input_mounts(scenario, &host))).collect();
+        Ok((run.outcome, ClusterFiles { probe, inputs }))
     }
 
     /// Writes the disk of `host` to `directory/HOST`, unless it has no files. With `durable_only`, it
     /// has only what every power loss would leave. Returns whether anything was written.
     pub fn export(&self, host: &str, durable_only: bool, directory: &Path) -> Result<bool, Error> {
-        let observed = self.0.observed();
+        let observed = self.probe.observed();
         let Some(files) = observed.host_files.get(host) else { return Ok(false) };
         let cached = files.cached.borrow();
         if cached.tree().walk().next().is_none() {
             return Ok(false);
         }
         let tree = if durable_only { &files.durable } else { cached.tree() };
-        // Secrets are among these. A disk that containers share has the root of each under its name.
-        let mut omitted = input_mounts(&self.1, host);
-        for other in program_hosts(&self.1) {
-            let targets = input_mounts(&self.1, &other).into_iter();
-            omitted.extend(targets.map(|it| format!("/{other}{}", it.display()).into()));
+        let mut omitted = self.inputs.get(host).cloned().unwrap_or_default();
+        // A disk that containers share has the root of each under its name.
+        for (other, targets) in &self.inputs {
+            omitted.extend(targets.iter().map(|it| format!("/{other}{}", it.display()).into()));
         }
         write_tree(tree, Path::new("/"), &omitted, &directory.join(host), &Path::to_path_buf)
             .map(|()| true)
