@@ -35,9 +35,8 @@ impl Project {
     pub fn with_c_server(name: &str, source: &str, flags: &str) -> Project {
         let project = Project::new(name);
         project.write("server.c", source);
-        let arguments =
-            ["-g", "-o", "server", "server.c"].into_iter().chain(flags.split_whitespace());
-        cc(&project.directory, &Vec::from_iter(arguments));
+        let arguments = shlex::split(&format!("-g -o server server.c {flags}")).unwrap();
+        cc(&project.directory, &Vec::from_iter(arguments.iter().map(String::as_str)));
         project.write_scenario("./server");
         project
     }
