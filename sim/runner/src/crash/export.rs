@@ -1,5 +1,5 @@
 //! Writes simulated files to a real directory. Holes, hard links, permissions and modification times
-//! are kept. Sockets and `.env` files are omitted.
+//! are kept. Sockets and env files are omitted.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -43,8 +43,7 @@ pub(super) fn write_tree(
     fs::create_dir_all(directory).map_err(|error| Error::io(directory, &error))?;
     let mut first_paths = BTreeMap::new();
     for (path, number) in tree.walk() {
-        // The copy of a project has its `.env`.
-        if (omitted.contains(&path) || path.ends_with(".env")) && !tree[number].is_directory() {
+        if (omitted.contains(&path) || is_env_file(&path)) && !tree[number].is_directory() {
             continue;
         }
         let Some(inside) = path.strip_prefix(top).ok().filter(|it| !it.as_os_str().is_empty())
@@ -62,6 +61,12 @@ pub(super) fn write_tree(
         }
     }
     Ok(())
+}
+
+/// The copy of a project has its `.env`, `.env.local` or `api.env`.
+fn is_env_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.ends_with(".env") || name.starts_with(".env.")
 }
 
 fn write_inode(inode: &Inode, path: &Path, to_real: &dyn Fn(&Path) -> PathBuf) -> io::Result<()> {
