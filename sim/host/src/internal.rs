@@ -5,6 +5,7 @@ pub mod addresses;
 pub mod causes;
 pub mod certificates;
 pub mod computation;
+pub mod directories;
 mod failure_counts;
 pub mod invariants;
 pub mod minimise;

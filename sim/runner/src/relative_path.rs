@@ -2,18 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
+use host::internal::directories::checkout_containing;
+
 /// Returns `target` relative to `base` if the two move together: one contains the other, or both
 /// are in one checkout. Otherwise returns the absolute path.
 pub(crate) fn path_from(base: &Path, target: &Path) -> PathBuf {
     let common = base.ancestors().enumerate().find(|(_, ancestor)| target.starts_with(ancestor));
     let Some((levels_up, common)) = common else { return target.into() };
-    let home = std::env::home_dir();
-    let is_checkout = |directory: &Path| {
-        [".git", ".hg", ".jj"].iter().any(|name| directory.join(name).exists())
-            && Some(directory) != home.as_deref()
-    };
     let is_nested = common == base || common == target;
-    if is_system_directory(common) || !(is_nested || common.ancestors().any(is_checkout)) {
+    if is_system_directory(common) || !(is_nested || checkout_containing(common).is_some()) {
         return target.into();
     }
     let start: PathBuf =

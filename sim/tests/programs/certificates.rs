@@ -38,6 +38,8 @@ fn a_certificate_of_the_project_sets_the_date_and_leftovers_do_not() {
     write(&directory, "old/expired.crt", &certificate("2606"));
     write(&directory, "fixtures/future.crt", &certificate("4901"));
     write(&directory, "node_modules/theirs.crt", &certificate("2809"));
+    write(&directory, "target/.rustc_info.json", "{}");
+    write(&directory, "target/tmp/of_a_test.crt", &certificate("2809"));
     assert_eq!(run(), without);
 
     write(&directory, "deploy/tls/server", &certificate("2803"));

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use filesystem::{FileType, Inode, Timestamp};
+use host::internal::directories::holds_dependencies;
 
 use super::Project;
 use crate::files_read::{self, FileAccess};
@@ -143,13 +144,4 @@ fn holds_only_results(root: &Path, path: &Path) -> bool {
     SWEEP_FILES.iter().all(|name| path.join(name).exists())
         || path == root.join("faults/plans")
         || path == root.join("faults") && has_only_plans()
-}
-
-/// Recognises `node_modules`, a virtualenv, a conda environment, and a cache such as Cargo's
-/// `target`.
-pub fn holds_dependencies(path: &Path) -> bool {
-    path.ends_with("node_modules")
-        || ["pyvenv.cfg", "conda-meta", "CACHEDIR.TAG"]
-            .iter()
-            .any(|marker| path.join(marker).exists())
 }

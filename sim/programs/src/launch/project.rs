@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use host::internal::directories::checkout_containing;
+
 pub const PROJECT_MOUNT: &str = "/project";
 
 /// Directories with installed software, or that the simulated disk has. Neither they nor their
@@ -39,12 +41,7 @@ pub struct Project {
 
 impl Project {
     pub fn at(directory: &Path) -> Project {
-        let home = std::env::home_dir();
-        let is_checkout = |path: &&Path| {
-            [".git", ".hg", ".jj"].iter().any(|name| path.join(name).exists())
-                && Some(*path) != home.as_deref()
-        };
-        let root = directory.ancestors().find(is_checkout).unwrap_or(directory);
+        let root = checkout_containing(directory).unwrap_or(directory);
         let is_project = !NOT_PROJECTS.iter().any(|other| Path::new(other).starts_with(root));
         Project {
             directory: directory.into(),

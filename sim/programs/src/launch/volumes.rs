@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use filesystem::Attributes;
+use host::internal::directories::holds_dependencies;
 use host::settings::Setting;
 use host::unit::Size;
 use xxhash_rust::xxh3::Xxh3;
@@ -215,7 +216,7 @@ fn hash_below(root: &Path, path: &Path, hasher: &mut Xxh3) {
     if metadata.is_dir() {
         let mut entries: Vec<_> =
             path.read_dir().into_iter().flatten().flatten().map(|it| it.path()).collect();
-        entries.retain(|entry| !copy::is_omitted(root, entry) && !copy::holds_dependencies(entry));
+        entries.retain(|entry| !copy::is_omitted(root, entry) && !holds_dependencies(entry));
         entries.sort();
         entries.iter().for_each(|entry| hash_below(root, entry, hasher));
     } else if metadata.is_file() && metadata.len() <= HASHED_FILE_BYTES_MAX {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use host::internal::directories::holds_dependencies;
 use host::text::{is_toml, read_text_file, strip_toml_extension};
 use seed::doc::{SettingsReader, TomlDoc};
 use seed::internal::node_settings;
@@ -121,15 +122,13 @@ fn exists_elsewhere(session: &Session, name: &str) -> bool {
 
 fn has_scenario_below(directory: &Path, name: &str) -> bool {
     // Build directories are large, and the results of a storm have a copy of its scenario.
-    if ["CACHEDIR.TAG", "envelope.json"].iter().any(|marker| directory.join(marker).exists()) {
+    if holds_dependencies(directory) || directory.join("envelope.json").exists() {
         return false;
     }
     fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| {
         let own = entry.file_name().to_string_lossy().into_owned();
         if entry.file_type().is_ok_and(|it| it.is_dir()) {
-            !own.starts_with('.')
-                && own != "node_modules"
-                && has_scenario_below(&entry.path(), name)
+            !own.starts_with('.') && has_scenario_below(&entry.path(), name)
         } else {
             strip_toml_extension(&own) == Some(name) && is_scenario(&entry.path())
         }

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use host::Mutex;
+use host::internal::directories::{checkout_containing, holds_dependencies, is_build_directory};
 use object::{Object, ObjectSection, ReadCache};
 use seed::registry::Params;
 
@@ -26,8 +27,6 @@ const ENTRY_COUNT_MAX: usize = 50_000;
 /// Directories with these names are not the user's own, or differ between checkouts.
 const FOREIGN_NAMES: [&str; 7] =
     [".git", ".hg", ".jj", "__pycache__", "node_modules", "site-packages", "dist-packages"];
-/// The same for directories with one of these entries: environments, caches, and our own results.
-const FOREIGN_MARKERS: [&str; 4] = ["pyvenv.cfg", "conda-meta", "CACHEDIR.TAG", "results.jsonl"];
 /// Where software is installed. The machine's own certificates there must not change a seed.
 const SYSTEM_DIRECTORIES: [&str; 8] =
     ["/bin", "/dev", "/etc", "/lib", "/opt", "/proc", "/sbin", "/usr"];
@@ -94,8 +93,7 @@ impl Found {
                 self.add_named_file(&file);
             }
             // What is beside a compiler's output depends on what else was built.
-            let is_built =
-                is_elf(&file) && file.ancestors().any(|it| it.join("CACHEDIR.TAG").exists());
+            let is_built = is_elf(&file) && file.ancestors().any(is_build_directory);
             directories.extend(file.parent().filter(|_| is_own && !is_built).map(PathBuf::from));
         }
         // A scenario that names files only elsewhere may be run from any directory.
@@ -145,19 +143,19 @@ impl Found {
         while let Some(directory) =
             directories.pop_front().filter(|_| entry_count < ENTRY_COUNT_MAX)
         {
-            let entries = fs::read_dir(root.join(&directory)).into_iter().flatten().flatten();
+            let (path, is_top) = (root.join(&directory), directory.as_os_str().is_empty());
+            if !is_top && (holds_dependencies(&path) || path.join("results.jsonl").exists()) {
+                continue;
+            }
+            let entries = fs::read_dir(&path).into_iter().flatten().flatten();
             let entries: BTreeMap<_, _> = entries
                 .filter_map(|it| Some((it.file_name().into_string().ok()?, it.file_type().ok()?)))
                 .collect();
-            let is_top = directory.as_os_str().is_empty();
-            if !is_top && FOREIGN_MARKERS.iter().any(|it| entries.contains_key(*it)) {
-                continue;
-            }
             entry_count += entries.len();
             let is_likely = is_top && reads_top || has_hint(&directory.to_string_lossy());
             for (name, kind) in entries {
                 if !kind.is_dir() && (is_likely || has_hint(&name)) {
-                    self.nearby.extend(in_small_file(&root.join(&directory).join(name)));
+                    self.nearby.extend(in_small_file(&path.join(name)));
                 } else if kind.is_dir() && !FOREIGN_NAMES.contains(&&*name) && !is_shared(root) {
                     directories.push_back(directory.join(name));
                 }
@@ -181,8 +179,7 @@ fn has_hint(path: &str) -> bool {
 
 /// The working tree that contains `directory`, or else that itself.
 pub(crate) fn checkout_of(directory: &Path) -> &Path {
-    let is_checkout = |path: &&Path| [".git", ".hg", ".jj"].iter().any(|it| path.join(it).exists());
-    directory.ancestors().find(is_checkout).filter(|it| !is_shared(it)).unwrap_or(directory)
+    checkout_containing(directory).filter(|it| !is_shared(it)).unwrap_or(directory)
 }
 
 fn is_shared(directory: &Path) -> bool {
