@@ -235,6 +235,13 @@ fn large_value_that_is_stored_in_part_fails_the_storm() {
 }
 
 #[test]
+fn refused_value_must_leave_the_old_one() {
+    let dir = project("harmful_refusal", "none");
+    storm(&dir, "--calm --duration 1s --seed 0 --set clients=8", "refusal_empties_the_key")
+        .assert_exit_and_phrases(1, &["failed in a probe", "--set value_size=16KiB"]);
+}
+
+#[test]
 fn delete_that_a_server_acknowledges_must_take_effect() {
     let dir = project("ignored_delete", "none");
     let options = "--calm --duration 1s --seed 0 --set value_size=0B";

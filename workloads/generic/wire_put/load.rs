@@ -136,9 +136,13 @@ impl<'a> ClientLoad<'a> {
                 } else if mix.moves_when_refused && outcome.had_no_effect() {
                     host = (host + 1) % self.host_count();
                 }
-                if rng.chance(mix.reads.0) {
+                let id = self.id(RequestKind::Read, op);
+                if params.doubts_deletes && params.keys > 0 && !outcome.is_success() {
+                    // The next write would repair what a refusal has destroyed.
+                    self.read(connections.to(host), id, &step.key.name(client)).await;
+                } else if rng.chance(mix.reads.0) {
                     let key = self.sample_key(mix, &mut rng);
-                    self.read(connections.to(host), self.id(RequestKind::Read, op), &key).await;
+                    self.read(connections.to(host), id, &key).await;
                 }
             }
             if number % WRITES_AWAY_MAX == 0 {

@@ -25,12 +25,9 @@ const CREATE_COMMANDS: [&str; 2] = ["append", "incr"];
 /// When the load starts, in seconds. The second is for a server that is not ready at the first.
 const DELAYS_S: [u64; 2] = [2, 12];
 
-/// The probe asks only whether the server understands the requests, and leaves bugs in overwriting to
-/// the test.
-const PROBE_SETTINGS: [(&str, &str); 9] = [
+const PROBE_SETTINGS: [(&str, &str); 8] = [
     ("swarm.kinds_off", "100%"),
     ("workload.0.swarm", "off"),
-    ("workload.0.keys", "0"),
     ("workload.0.reads", "0%"),
     ("workload.0.shared", "0%"),
     ("workload.0.doubts_deletes", "on"),
@@ -115,6 +112,8 @@ struct Probe {
     abilities: ServerAbilities,
     write_count: u64,
     delay_s: u64,
+    /// Only a refusal is tried on keys that exist. Other bugs in overwriting are for the seeds to find.
+    overwrites: bool,
     /// Whether new clients must be served afterwards.
     checks_recovery: bool,
     /// Whether each request must be answered or refused.
@@ -128,14 +127,18 @@ impl Probe {
             abilities,
             write_count: WRITE_COUNT,
             delay_s,
+            overwrites: false,
             checks_recovery: false,
             checks_errors: false,
         }
     }
 
     fn settings(self) -> Settings {
-        let load =
-            [("count", self.write_count.to_string()), ("delay", format!("{}s", self.delay_s))];
+        let load = [
+            ("keys", u8::from(self.overwrites).to_string()),
+            ("count", self.write_count.to_string()),
+            ("delay", format!("{}s", self.delay_s)),
+        ];
         // The search for loops reads from each host.
         let reads = self.abilities.is_quiet_when_idle.then(|| ("reads", "25%".into()));
         let load = load.into_iter().chain(self.abilities.settings()).chain(reads);
@@ -213,6 +216,8 @@ struct Findings {
     harmful: Option<Probe>,
     /// The requests that fail even with small puts, as at a replica.
     tolerated: u64,
+    /// Whether each small put is answered or refused.
+    answers_small_puts: bool,
 }
 
 impl Prober<'_> {
@@ -286,10 +291,15 @@ impl Prober<'_> {
     fn try_ability(&self, probe: Probe, findings: &mut Findings) -> Result<Option<String>, Error> {
         let run = self.run(probe, findings)?;
         let problem = describe_problem(&run, findings.tolerated);
-        if problem.is_some() && run.outcome.verdict != Verdict::Fail && !has_answered_all(&run) {
-            // Only a server with a limit on connections may refuse by keeping a client waiting.
-            let checks_errors = probe.abilities.in_flight.is_none() && findings.tolerated == 0;
-            self.run(Probe { checks_recovery: true, checks_errors, ..probe }, findings)?;
+        let (overwrites, checks_recovery) =
+            (probe.abilities.value_size > 0, !has_answered_all(&run));
+        // It is a refusal only if the old value and the service are intact.
+        if problem.is_some()
+            && run.outcome.verdict != Verdict::Fail
+            && (overwrites || checks_recovery)
+        {
+            let checks_errors = checks_recovery && findings.answers_small_puts;
+            self.run(Probe { overwrites, checks_recovery, checks_errors, ..probe }, findings)?;
         }
         Ok(problem)
     }
@@ -324,6 +334,7 @@ impl Prober<'_> {
             return Ok(None);
         }
         findings.tolerated = unsuccessful_count(&plain_run);
+        findings.answers_small_puts = has_answered_all(&plain_run);
         let with = |abilities| Probe { abilities, ..plain };
         if all.deletes {
             match self.try_ability(with(ServerAbilities { deletes: true, ..none }), findings)? {

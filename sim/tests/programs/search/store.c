@@ -158,6 +158,12 @@ static void serve(int fd) {
         if (has("large_reads_are_cut") && old->header.length > 65536) return reply(fd, 200, old->value, 65536);
         return reply(fd, 200, old->value, old->header.length);
     }
+    if (has("refusal_empties_the_key") && length > 70000) {
+        header.length = 0;
+        header.checksum = checksum(&header, body);
+        if (old) append(log_fd, apply(&header, body), 1);
+        return reply(fd, 413, "", 0);
+    }
     if (has("small_puts_only") && (request[0] == 'D' || length > 2000)) return reply(fd, 400, "", 0);
     if (has("delete_closes_connection") && request[0] == 'D') return;
     if (has("delete_has_no_route") && length == 0) return reply(fd, request[0] == 'D' ? 404 : 405, "", 0);
