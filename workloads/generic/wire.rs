@@ -24,8 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) enum ServiceResponse {
     /// The request succeeded.
     Done,
-    /// Neither an error nor the protocol's word that the write has taken effect: 202 or 404 for a
-    /// delete, or `+OK` for an append or an increment. A server that lacks the command may reply so too.
+    /// Neither an error nor the protocol's word that the write has taken effect: 202, 404 or the value
+    /// for a delete, or `+OK` for an append or an increment. A server that lacks the command may reply so too.
     Vague,
     /// The key's value, or `None` if the key does not exist.
     Value(Option<String>),
@@ -147,12 +147,19 @@ fn decode_memcached(bytes: &[u8]) -> DecodeResult {
     }
 }
 
+/// Whether `text` starts as the values of the built-in clients do, such as `op7-c1`.
+fn is_written_value(text: &str) -> bool {
+    text.strip_prefix("op").is_some_and(|it| it.starts_with(|first: char| first.is_ascii_digit()))
+}
+
 fn interpret_http(response: HttpResponse, request: ServiceRequest<'_>) -> ServiceResponse {
     let body = utf8_lossy(response.body);
     match (response.status, request) {
         (200..=299, ServiceRequest::Get { .. }) => ServiceResponse::Value(Some(body)),
         (404 | 410, ServiceRequest::Get { .. }) => ServiceResponse::Value(None),
         (202 | 404 | 410, ServiceRequest::Delete { .. }) => ServiceResponse::Vague,
+        // A server with deletes may return the old value, and so does one that takes them for reads.
+        (200, ServiceRequest::Delete { .. }) if is_written_value(&body) => ServiceResponse::Vague,
         (200..=299, _) => ServiceResponse::Done,
         (500.., _) => ServiceResponse::Indeterminate(body),
         (status, _) => ServiceResponse::Rejected(format!("{status} {body}")),
