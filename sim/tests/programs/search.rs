@@ -235,6 +235,16 @@ fn large_value_that_is_stored_in_part_fails_the_storm() {
 }
 
 #[test]
+fn harm_that_the_seeds_show_too_can_be_known() {
+    let dir = project("known_harm", "none");
+    let options = "--calm --duration 1s --seed 0 --save s.toml --known known.jsonl";
+    storm(&dir, &format!("{options} --remember"), "new_keys_vanish")
+        .assert_exit_and_phrases(1, &[]);
+    storm(&dir, &format!("{options} --new-only"), "new_keys_vanish")
+        .assert_exit_and_phrases(0, &[]);
+}
+
+#[test]
 fn refused_value_must_leave_the_old_one() {
     let dir = project("harmful_refusal", "none");
     storm(&dir, "--calm --duration 1s --seed 0 --set clients=8", "refusal_empties_the_key")
@@ -256,9 +266,9 @@ fn delete_that_a_server_acknowledges_must_take_effect() {
 }
 
 #[test]
-fn missing_route_and_closed_connection_are_refusals() {
+fn server_without_deletes_may_refuse_them_in_several_ways() {
     let dir = project("no_deletes", "none");
-    for server in ["delete_has_no_route", "delete_closes_connection"] {
+    for server in ["delete_has_no_route", "delete_closes_connection", "delete_is_a_read"] {
         storm(&dir, "--calm --duration 1s --seed 0 --set value_size=0B", server)
             .assert_exit_and_phrases(0, &["left out: deletes"]);
     }

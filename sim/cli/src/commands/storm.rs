@@ -259,7 +259,7 @@ impl StormArgs {
 pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
     let baseline = args.findings.baseline()?;
-    let (scenario_path, ProbeReport { omissions, failure: probe_failure, .. }) =
+    let (scenario_path, ProbeReport { omissions, failure: mut probe_failure, .. }) =
         args.to_storm(session)?.write_probed_scenario(
             session,
             args.save.as_deref(),
@@ -275,6 +275,13 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
         args.runner.report.as_ref().map(|path| SweepHtmlReport::new(path, session.registry, 1));
     let html_report = report.transpose()?;
     let mut findings = args.findings.clone();
+    let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
+    let first_seed = given_seeds.as_ref().map_or(0, |seeds| seeds.start);
+    if let Some(failure) = &probe_failure
+        && failure.is_shown_by(session, &scenario_path, &args.sets, first_seed)?
+    {
+        probe_failure = None;
+    }
     let has_failed_probe = probe_failure.is_some();
     if has_failed_probe {
         // No fault is tested then, so the storm can neither pass nor show that a known failure is gone.
@@ -286,7 +293,6 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let overrides = RunOverrides::from_settings(args.sets.clone());
     let mut config = args.runner.sweep_config(&scenario_path);
     config.run_spec.overrides = overrides.clone();
-    let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
     config.run_spec.search = args.search.is_given() || given_seeds.is_none() && !args.calm;
     config.site_memory = site_memory;
     let runs_for_baseline = baseline.as_ref().map(|_| 0..run_count_min(config.run_spec.search));

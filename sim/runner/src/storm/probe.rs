@@ -1,5 +1,5 @@
 //! Finds out whether a server handles deletes, large values, many connections and appends, in short runs
-//! without faults. What it refuses is left out of the load. Anything worse fails the storm.
+//! without faults. The load omits what it refuses. Anything worse fails the storm.
 
 use host::unit::{Size, show_size};
 use seed::evidence::NoteKind;
@@ -105,6 +105,26 @@ pub struct ProbeFailure {
     pub settings: Settings,
     /// The arguments of `--set` for a server that is not meant for its load. Empty for small puts.
     pub opt_out: String,
+    class: Option<FailureClass>,
+}
+
+impl ProbeFailure {
+    /// Whether `seed` of the storm's own scenario has such a failure. Only small puts are in every
+    /// seed's load. The storm then needs no probe to fail, and its failures can be known ones.
+    pub fn is_shown_by(
+        &self,
+        session: &Session,
+        scenario: &str,
+        settings: &[(String, String)],
+        seed: u64,
+    ) -> Result<bool, Error> {
+        if !self.opt_out.is_empty() {
+            return Ok(false);
+        }
+        let scenario = session.load_scenario(scenario, settings)?;
+        let run = run_seed_with_evidence(session, &scenario, &Options::seed(seed), "")?;
+        Ok(run.outcome.verdict == Verdict::Fail && run.outcome.class == self.class)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -213,7 +233,7 @@ pub(super) struct Prober<'a> {
 struct Findings {
     report: ProbeReport,
     /// The last probe that has seen harm. Later probes are simpler.
-    harmful: Option<Probe>,
+    harmful: Option<(Probe, Option<FailureClass>)>,
     /// The requests that fail even with small puts, as at a replica.
     tolerated: u64,
     /// Whether each small put is answered or refused.
@@ -230,10 +250,10 @@ impl Prober<'_> {
             self.find_out_if_quiet(plain, &mut findings)?;
         }
         let Findings { mut report, harmful, .. } = findings;
-        if let Some(probe) = harmful.filter(|_| self.wanted.bugs) {
+        if let Some((probe, class)) = harmful.filter(|_| self.wanted.bugs) {
             let settings = [&probe.settings(), self.overrides].concat();
             let opt_out = probe.abilities.opt_out(report.abilities);
-            report.failure = Some(ProbeFailure { settings, opt_out });
+            report.failure = Some(ProbeFailure { settings, opt_out, class });
             report.omissions.clear();
             // Any other load in the scenario would make its seed 0 another run than the probe.
             report.abilities = probe.abilities;
@@ -282,7 +302,7 @@ impl Prober<'_> {
             && self.is_set("value_size")
             && probe.abilities.opt_out(probe.abilities).is_empty();
         if run.outcome.verdict == Verdict::Fail && !is_in_loop(&run) && !is_load_given {
-            findings.harmful = Some(probe);
+            findings.harmful = Some((probe, run.outcome.class));
         }
         Ok(run)
     }
@@ -326,9 +346,9 @@ impl Prober<'_> {
         }
         if !has_passed(&plain_run) {
             // What fails with small puts says nothing about the other requests.
-            findings
-                .harmful
-                .take_if(|it| it.abilities != none && plain_run.outcome.verdict == Verdict::Fail);
+            findings.harmful.take_if(|(it, _)| {
+                it.abilities != none && plain_run.outcome.verdict == Verdict::Fail
+            });
             let text = "deletes, larger values and all else that a probe confirms, because a probe with small values did not pass";
             findings.report.omissions.push(text.into());
             return Ok(None);

@@ -153,8 +153,9 @@ static void serve(int fd) {
     if (has("large_value_is_never_answered") && length > 70000 && dup(fd) >= 0) return;
     if (has("large_value_gets_500") && length > 70000) return reply(fd, 500, "", 0);
     struct entry *old = find(header.key);
-    if (request[0] == 'G') {
+    if (request[0] == 'G' || (has("delete_is_a_read") && request[0] == 'D')) {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
+        if (has("new_keys_vanish") && strstr(header.key, "new")) return reply(fd, 404, "", 0);
         if (has("large_reads_are_cut") && old->header.length > 65536) return reply(fd, 200, old->value, 65536);
         return reply(fd, 200, old->value, old->header.length);
     }
