@@ -16,7 +16,7 @@ use kernel::outcome::exit;
 static DEFERRED_EXIT_CODE: AtomicI32 = AtomicI32::new(exit::OK);
 static HAS_STDOUT_FAILED: AtomicBool = AtomicBool::new(false);
 
-/// Prints the error of an output, such as a report on a full disk, and lets the command go on to its
+/// Prints the error of an output, such as a report on a full disk, and lets the command continue to its
 /// verdict. The command still cannot pass; see [`final_exit_code`].
 pub fn defer_error(result: Result<(), Error>) {
     if let Err(error) = result {
@@ -30,7 +30,7 @@ pub fn final_exit_code(code: i32) -> i32 {
     worst_exit_code([code, DEFERRED_EXIT_CODE.load(Ordering::Relaxed)])
 }
 
-/// Writes a part of a stream that may go on for hours. Once its reader has gone, as in `--logs | head`,
+/// Writes a part of a stream that may last for hours. Once its reader has gone, as in `--logs | head`,
 /// the command ends without a verdict, and with the exit code that a shell shows for SIGPIPE.
 pub(crate) fn stream_to_stdout(text: &str) {
     const KILLED_BY_SIGPIPE: i32 = 128 + 13;

@@ -18,7 +18,7 @@ pub fn checkout_containing(directory: &Path) -> Option<&Path> {
     directory.ancestors().find(|it| has_any(it, &CHECKOUT_MARKERS) && Some(*it) != home.as_deref())
 }
 
-/// Recognises Cargo's `target`, and other caches that say so.
+/// Recognises Cargo's `target`, and other tagged caches.
 pub fn is_build_directory(directory: &Path) -> bool {
     has_any(directory, &BUILD_MARKERS)
 }

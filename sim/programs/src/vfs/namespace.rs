@@ -87,7 +87,7 @@ fn with_inode(ctx: &Context, mut place: Place) -> SysResult<Place> {
 
 /// Fails if files of an image show through a directory that is to be deleted.
 fn check_no_lower_entries(ctx: &Context, node: &Node) -> SysResult {
-    // The model goes on to check its own entries.
+    // The model then checks its own entries.
     node.mount.on_read(|| Read::Listing(node.number));
     let has_any = |container| !node.with(|inode| overlay::names(container, inode)).is_empty();
     if ctx.machine.vfs.container.as_deref().is_some_and(has_any) {

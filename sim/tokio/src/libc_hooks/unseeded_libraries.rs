@@ -72,7 +72,7 @@ pub(crate) fn prepare_process(load_address: usize) {
     seed::internal::wrap_executors(take_turn);
 }
 
-/// Lets the other tests go on after a run has hung. Their seeds may then not replay.
+/// Lets the other tests continue after a run has hung. Their seeds may then not replay.
 pub(crate) fn give_up_turns() {
     *TURN.lock().unwrap() = Turn::Lost;
     TURN_ENDED.notify_all();
