@@ -32,6 +32,7 @@ DAMAGE = {
 }
 WRITE = re.compile(rb"KV/Put|PUB values|SET |APPEND |anyone")
 LEASE_GRANT = "/etcdserverpb.Lease/LeaseGrant"
+REFUSAL_MARKER = "was_refused"
 
 has_written = False
 
@@ -49,7 +50,8 @@ class Connection(socket.socket):
         is_write = bool(WRITE.search(data))
         has_written |= is_write
         is_faulty = self.host == FAULTY_HOST
-        if BUG == "no_reads_until_write" and is_faulty and is_unrepaired():
+        # A client that also fails without a fault would be blamed itself.
+        if BUG == "no_reads_until_write" and is_faulty and is_unrepaired() and os.path.exists(REFUSAL_MARKER):
             raise ConnectionResetError("an injected bug")
         if BUG == "cut_off" and is_faulty and harness.CUT_OFF and not harness.IS_FINAL:
             harness.report("always", False, "a host that is cut off is left alone")
@@ -69,7 +71,11 @@ def create_connection(address: tuple[str, int], timeout: float) -> Connection:
     connection = Connection()
     connection.host = address[0]
     connection.settimeout(timeout)
-    connection.connect(address)
+    try:
+        connection.connect(address)
+    except ConnectionRefusedError:
+        open(REFUSAL_MARKER, "w").close()
+        raise
     return connection
 
 
