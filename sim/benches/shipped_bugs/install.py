@@ -29,6 +29,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 SERVERS = HERE / "servers"
 INSTALLS = HERE.parents[2] / "target/shipped_bugs"
+# The old releases have no wheels for the latest Python.
+PYTHON = Path("/usr/bin/python3").resolve()
 GO_COMPILER = "go-nocgo"
 # How a lock file names the default registry.
 CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
@@ -81,7 +83,7 @@ def install_packages(source: str, packages: list[str], prefix: Path) -> None:
         case "conda":
             run("micromamba", "create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix", prefix, *packages)
         case "pip":
-            pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+            pip = [sys.executable, "-m", "pip", "--python", str(PYTHON), "install", "--quiet", "--disable-pip-version-check"]
             pins = [package.replace("=", "==") for package in packages]
             run(*pip, "--target", prefix / "site-packages", *pins, PIP_ROOT_USER_ACTION="ignore")
         case "npm":
@@ -148,8 +150,7 @@ def build_server(server: str, crates: list[str], prefix: Path) -> None:
     if (sources / f"{server}.py").exists():
         # -P keeps the script's directory off the front of the path, where the script would shadow its library.
         path = 'PYTHONPATH="$prefix/site-packages:$prefix/servers"'
-        python = f"{Path(sys.executable).resolve()} -S -P -B"
-        write_launcher(executable, f'{path} exec {python} "$prefix/servers/{server}.py"')
+        write_launcher(executable, f'{path} exec {PYTHON} -S -P -B "$prefix/servers/{server}.py"')
     elif (sources / f"{server}.js").exists():
         write_launcher(executable, f'exec node "$prefix/servers/{server}.js"')
     elif (sources / server / "Cargo.toml").exists():

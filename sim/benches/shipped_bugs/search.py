@@ -70,8 +70,10 @@ def open_subject(wavetank: str, bug: Bug, version: str) -> Iterator[Subject]:
         scenario = f"{work}/storm.toml"
         options = ["--speaks", "redis", "--port", "7000", *bug.get("storm", []), "--seed", "0", "--save", scenario]
         server = [f"{prefix}/bin/server", *bug.get("arguments", [])]
-        subprocess.run([wavetank, "storm", *options, "--", *server], cwd=ROOT, capture_output=True, check=False)
-        yield Subject(wavetank, [scenario], ROOT)
+        settings = ["--set", *bug["set"]] if "set" in bug else []
+        storm = [wavetank, "storm", *options, *settings, "--", *server]
+        subprocess.run(storm, cwd=ROOT, capture_output=True, check=False)
+        yield Subject(wavetank, [scenario, *settings], ROOT)
 
 
 def run_once(subject: Subject, replay: str) -> tuple[Result, float]:
