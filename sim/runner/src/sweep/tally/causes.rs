@@ -243,13 +243,16 @@ impl SweepTally {
         failures: &'a FailuresOfKind,
     ) -> Vec<FailuresOfCause<'a>> {
         let is_known_kind = self.known_failure_kinds.contains(key);
+        // The frequency is that of the kind, so a new cause raises it, and is alone to blame.
+        let has_worsened =
+            self.exceeded_frequency(key).is_some() && self.has_only_known_causes(key);
         let part = |example, cause, is_known: bool| FailuresOfCause {
             kinds: vec![key],
             cause,
             seeds: Vec::new(),
             example,
             is_known,
-            is_excused: is_known && self.fail_on_new_only && self.exceeded_frequency(key).is_none(),
+            is_excused: is_known && self.fail_on_new_only && !has_worsened,
             has_new_cause: is_known_kind && !is_known,
             also_violated: &failures.also_violated,
         };
