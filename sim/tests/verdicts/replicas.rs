@@ -185,7 +185,8 @@ fn shared_keys_and_counters_show_what_own_keys_cannot() {
     dir.storm_store("counts_twice", seeds).assert_exit_and_phrases(1, &["-incr", "-> \"2\""]);
     dir.storm_store("counts", seeds).assert_exit_and_phrases(0, &[]);
     assert!(dir.saved_scenario().contains("create_with = \"incr\""));
-    dir.storm_store("aborts_on_append", seeds).assert_exit_and_phrases(0, &[]);
+    dir.storm_store("aborts_on_append", seeds)
+        .assert_exit_and_phrases(3, &["--set create_with=set"]);
 }
 
 #[test]

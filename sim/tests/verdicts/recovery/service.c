@@ -143,6 +143,7 @@ static void *serve(void *argument) {
     long value_length = 0;
     if (is("busy_after_restart") && has_restarted && strstr(host, "n1")) status = 429;
     if (!status && is("loses_table") && has_restarted) status = 500;
+    if (!status && length > (long)sizeof value) status = 413;
     if (!status) status = request[0] == 'P' ? put(name, body, length) : get(name, value, &value_length);
     count = sprintf(reply, "HTTP/1.1 %d X\r\nContent-Length: %ld\r\nConnection: close\r\n\r\n%.*s", status,
                     value_length, (int)value_length, value);
