@@ -83,9 +83,9 @@ def install_packages(source: str, packages: list[str], prefix: Path) -> None:
         case "conda":
             run("micromamba", "create", "--quiet", "--yes", "--channel", "conda-forge", "--prefix", prefix, *packages)
         case "pip":
-            pip = [sys.executable, "-m", "pip", "--python", str(PYTHON), "install", "--quiet", "--disable-pip-version-check"]
+            pip = [sys.executable, "-m", "pip", "--python", str(PYTHON), "--disable-pip-version-check", "install"]
             pins = [package.replace("=", "==") for package in packages]
-            run(*pip, "--target", prefix / "site-packages", *pins, PIP_ROOT_USER_ACTION="ignore")
+            run(*pip, "--quiet", "--target", prefix / "site-packages", *pins, PIP_ROOT_USER_ACTION="ignore")
         case "npm":
             pins = [package.replace("=", "@") for package in packages]
             run("npm", "install", "--loglevel=error", "--no-audit", "--no-fund", "--prefix", prefix, *pins)
