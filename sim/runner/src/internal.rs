@@ -80,6 +80,15 @@ pub fn run_seed_with_evidence(
     run.map_err(|error| Error::of_run(context, &error))
 }
 
+/// Whether two runs break the same rule of the same check.
+pub(crate) fn fails_alike(one: &OutcomeWithEvidence, other: &OutcomeWithEvidence) -> bool {
+    let [one, other] = [one, other].map(|run| {
+        let check = run.outcome.violations.first().map(|it| &it.check);
+        (run.outcome.class, check, run.evidence.violation_kind.as_ref().map(|it| &it.code))
+    });
+    one == other
+}
+
 /// Like [`run_seed_with_evidence`], with a [`TimeBreakdown`].
 pub fn run_seed_with_breakdown(
     session: &Session,

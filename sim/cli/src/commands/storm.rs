@@ -20,7 +20,7 @@ use kernel::crash::CrashModel;
 use kernel::error::Error;
 use kernel::outcome::exit;
 use kernel::search::AimedRun;
-use kernel::seeds::Shard;
+use kernel::seeds::{SeedSet, Shard};
 use kernel::session::Session;
 use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
 use kernel::sweep::baseline::run_count_min;
@@ -276,8 +276,9 @@ pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let html_report = report.transpose()?;
     let mut findings = args.findings.clone();
     let given_seeds = args.seed.map(|seed| seed..seed.saturating_add(1)).or(args.seeds.clone());
-    let first_seed = given_seeds.as_ref().map_or(0, |seeds| seeds.start);
-    if let Some(failure) = &probe_failure
+    let seeds = given_seeds.clone().unwrap_or(DEFAULT_RUNS);
+    let own_seeds = SeedSet::from_range(seeds, args.runner.shard.unwrap_or_default());
+    if let Some((failure, first_seed)) = probe_failure.as_ref().zip(own_seeds.first_at_or_after(0))
         && failure.is_shown_by(session, &scenario_path, &args.sets, first_seed)?
     {
         probe_failure = None;

@@ -21,6 +21,7 @@ use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::compare::files_of;
+use crate::internal::fails_alike;
 use crate::replayer::Replayer;
 
 /// With a needed fault, this many continuations must fail, of at most one more.
@@ -169,12 +170,7 @@ impl Examination<'_> {
 
     /// Whether `run` fails in the same way as the original.
     pub fn is_alike(&self, run: &OutcomeWithEvidence) -> bool {
-        let kind = |run: &OutcomeWithEvidence| {
-            let check = run.outcome.violations.first().map(|it| it.check.clone());
-            let code = run.evidence.violation_kind.as_ref().map(|it| it.code.clone());
-            (run.outcome.class, check, code)
-        };
-        kind(run) == kind(self.failure)
+        fails_alike(run, self.failure)
     }
 
     pub fn fails(&self, faults: &Faults) -> Result<bool, RunError> {

@@ -9,7 +9,7 @@ use seed::run::Options;
 
 use super::timing::ServiceTiming;
 use crate::error::Error;
-use crate::internal::run_seed_with_evidence;
+use crate::internal::{fails_alike, run_seed_with_evidence};
 use crate::session::Session;
 
 /// The sizes that are tried, largest first.
@@ -25,18 +25,22 @@ const CREATE_COMMANDS: [&str; 2] = ["append", "incr"];
 /// When the load starts, in seconds. The second is for a server that is not ready at the first.
 const DELAYS_S: [u64; 2] = [2, 12];
 
-const PROBE_SETTINGS: [(&str, &str); 8] = [
-    ("swarm.kinds_off", "100%"),
+const WITHOUT_FAULTS: [(&str, &str); 2] =
+    [("swarm.kinds_off", "100%"), ("check.final_fault", "none")];
+const PROBE_SETTINGS: [(&str, &str); 6] = [
     ("workload.0.swarm", "off"),
     ("workload.0.reads", "0%"),
     ("workload.0.shared", "0%"),
     ("workload.0.doubts_deletes", "on"),
-    ("check.final_fault", "none"),
     ("check.majority_serves", "off"),
     ("check.bounds", ""),
 ];
 
 type Settings = Vec<(String, String)>;
+
+fn to_settings(pairs: &[(&str, &str)]) -> Settings {
+    pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect()
+}
 
 /// What a server handles besides small puts and gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,11 +109,11 @@ pub struct ProbeFailure {
     pub settings: Settings,
     /// The arguments of `--set` for a server that is not meant for its load. Empty for small puts.
     pub opt_out: String,
-    class: Option<FailureClass>,
+    run: OutcomeWithEvidence,
 }
 
 impl ProbeFailure {
-    /// Whether `seed` of the storm's own scenario has such a failure. Only small puts are in every
+    /// Whether `seed` of the storm's own scenario has this failure. Only small puts are in every
     /// seed's load. The storm then needs no probe to fail, and its failures can be known ones.
     pub fn is_shown_by(
         &self,
@@ -121,9 +125,13 @@ impl ProbeFailure {
         if !self.opt_out.is_empty() {
             return Ok(false);
         }
-        let scenario = session.load_scenario(scenario, settings)?;
-        let run = run_seed_with_evidence(session, &scenario, &Options::seed(seed), "")?;
-        Ok(run.outcome.verdict == Verdict::Fail && run.outcome.class == self.class)
+        let fails_with = |extra: Settings| -> Result<bool, Error> {
+            let scenario = session.load_scenario(scenario, &[settings, &extra].concat())?;
+            let run = run_seed_with_evidence(session, &scenario, &Options::seed(seed), "")?;
+            Ok(fails_alike(&run, &self.run))
+        };
+        // A failure that needs a fault is another bug, which may be a known one.
+        Ok(fails_with(to_settings(&WITHOUT_FAULTS))? && fails_with(Vec::new())?)
     }
 }
 
@@ -162,7 +170,7 @@ impl Probe {
         // The search for loops reads from each host.
         let reads = self.abilities.is_quiet_when_idle.then(|| ("reads", "25%".into()));
         let load = load.into_iter().chain(self.abilities.settings()).chain(reads);
-        let mut settings = PROBE_SETTINGS.map(|(key, value)| (key.into(), value.into())).to_vec();
+        let mut settings = [to_settings(&WITHOUT_FAULTS), to_settings(&PROBE_SETTINGS)].concat();
         settings.push(("check.service_recovers".into(), self.checks_recovery.to_string()));
         settings.push(("check.service_healthy".into(), self.checks_errors.to_string()));
         settings.push(("duration".into(), format!("{}s", self.delay_s + 10)));
@@ -233,7 +241,7 @@ pub(super) struct Prober<'a> {
 struct Findings {
     report: ProbeReport,
     /// The last probe that has seen harm. Later probes are simpler.
-    harmful: Option<(Probe, Option<FailureClass>)>,
+    harmful: Option<(Probe, OutcomeWithEvidence)>,
     /// The requests that fail even with small puts, as at a replica.
     tolerated: u64,
     /// Whether each small put is answered or refused.
@@ -250,10 +258,10 @@ impl Prober<'_> {
             self.find_out_if_quiet(plain, &mut findings)?;
         }
         let Findings { mut report, harmful, .. } = findings;
-        if let Some((probe, class)) = harmful.filter(|_| self.wanted.bugs) {
+        if let Some((probe, run)) = harmful.filter(|_| self.wanted.bugs) {
             let settings = [&probe.settings(), self.overrides].concat();
             let opt_out = probe.abilities.opt_out(report.abilities);
-            report.failure = Some(ProbeFailure { settings, opt_out, class });
+            report.failure = Some(ProbeFailure { settings, opt_out, run });
             report.omissions.clear();
             // Any other load in the scenario would make its seed 0 another run than the probe.
             report.abilities = probe.abilities;
@@ -302,7 +310,7 @@ impl Prober<'_> {
             && self.is_set("value_size")
             && probe.abilities.opt_out(probe.abilities).is_empty();
         if run.outcome.verdict == Verdict::Fail && !is_in_loop(&run) && !is_load_given {
-            findings.harmful = Some((probe, run.outcome.class));
+            findings.harmful = Some((probe, run.clone()));
         }
         Ok(run)
     }
