@@ -87,8 +87,8 @@ host::settings! {
         within: Duration = "2s", "1ms..1h";
         /// The percentage of writes that are deletes.
         deletes: Ratio = "0%";
-        /// Whether the server may refuse deletes, large values and `create_with`. A closed connection is
-        /// then a refusal, and a reply such as 404 counts only if a read confirms the write.
+        /// Whether the server may refuse deletes, large values, `create_with` and more connections. A closed
+        /// connection is then a refusal, and a reply such as 404 counts only if a read confirms the write.
         doubts_deletes: bool = "off";
         /// The size to which values are padded. Without padding, a value has about 6 bytes.
         value_size: Size = "0B", "0B..64MiB";

@@ -245,6 +245,27 @@ fn harm_that_the_seeds_show_too_can_be_known() {
 }
 
 #[test]
+#[ignore = "slow tier"]
+fn known_loss_that_needs_a_fault_does_not_stand_in_for_a_probe() {
+    let dir = project("hidden_harm", "none");
+    let options = "--calm --duration 1s --seed 0 --save s.toml --known known --set deletes=0%";
+    storm(&dir, &format!("{options} --remember"), "no_fsync")
+        .assert_exit_and_phrases(1, &["acknowledged writes lost"]);
+    storm(&dir, &format!("{options} --new-only"), "no_fsync_and_forty_keys_vanish")
+        .assert_exit_and_phrases(1, &["failed in a probe"]);
+}
+
+#[test]
+fn server_may_decline_more_connections_but_not_fail_on_them() {
+    let dir = project("pool", "none");
+    let options = "--calm --duration 1s --seed 0 --set value_size=0B deletes=0%";
+    storm(&dir, options, "empty_pool_gives_500")
+        .assert_exit_and_phrases(2, &["failed in a probe", "HTTP 500", "--set in_flight=1"]);
+    storm(&dir, options, "empty_pool_gives_503")
+        .assert_exit_and_phrases(0, &["left out: several connections"]);
+}
+
+#[test]
 fn refused_value_must_leave_the_old_one() {
     let dir = project("harmful_refusal", "none");
     storm(&dir, "--calm --duration 1s --seed 0 --set clients=8", "refusal_empties_the_key")

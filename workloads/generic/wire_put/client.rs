@@ -109,6 +109,7 @@ pub(super) struct WireClient {
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
     doubts_deletes: bool,
+    has_siblings: bool,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.
     timeout_bounds: Option<(Duration, Duration)>,
@@ -135,6 +136,7 @@ impl WireClient {
             number: 0,
             doubts_disk_errors: params.swarm,
             doubts_deletes: params.doubts_deletes,
+            has_siblings: params.in_flight > 1,
             timeout: params.within,
             timeout_bounds: None,
             connection: None,
@@ -291,9 +293,13 @@ impl WireClient {
             result,
             Some(Ok(ServiceResponse::Done | ServiceResponse::Vague | ServiceResponse::Value(_)))
         );
-        // A server that does not want a request may close before the client has read its error.
-        let may_be_refusal =
-            self.doubts_deletes && matches!(&result, Some(Err(why)) if why.is_empty());
+        let may_be_refusal = self.doubts_deletes
+            && match &result {
+                // A server that does not want a request may close before the client has read its error.
+                Some(reply) => reply.as_ref().is_err_and(String::is_empty),
+                // One with a limit of connections may leave the others in its backlog.
+                None => self.has_siblings && !self.has_had_response,
+            };
         self.problem = stream.take_problem().filter(|_| !is_served && !may_be_refusal);
         if let Some(problem) = self.problem.clone() {
             self.recorder.record_problem(ReplyEvent::Unserved {

@@ -80,8 +80,10 @@ impl<'a> ClientLoad<'a> {
             clock.sleep(load.params.delay).await;
         }
         let mix = load.mix(client);
-        // Its errors are counted against the service, so it must not depend on a limit of connections.
-        let mix = if client.is_load_renewed() { mix.with_one_connection() } else { mix.clone() };
+        // The errors of a renewed load count against the service, so it must not depend on a limit of
+        // connections, unless the client takes that for a refusal.
+        let is_limited = client.is_load_renewed() && !load.params.doubts_deletes;
+        let mix = if is_limited { mix.with_one_connection() } else { mix.clone() };
         let own = ClientLoad {
             load,
             client,

@@ -36,8 +36,11 @@ impl QuietPeriod {
         if self.index != faults.len() {
             *self = QuietPeriod { index: faults.len(), ..QuietPeriod::default() };
         }
-        let own = self.working_streams.iter().filter(|(_, it)| *it == operation.connection);
-        let is_working = own.into_iter().any(|(stream, _)| proves(*stream, operation));
+        // No connection is stale before the first fault, so any success shows that an error is not due.
+        let is_fresh_error = faults.is_empty() && operation.ending == Ending::Error;
+        let is_working = self.working_streams.iter().any(|(stream, connection)| {
+            (is_fresh_error || *connection == operation.connection) && proves(*stream, operation)
+        });
         if operation.ending == Ending::Answered {
             self.answered_count += 1;
             let stream = (operation.host, operation.class);

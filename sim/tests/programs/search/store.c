@@ -4,6 +4,7 @@
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,7 @@
 #define KEYS_MAX 2048
 #define REQUEST_MAX (1 << 18)
 #define WRITES_PER_COMPACTION 50
+#define POOL_SIZE 6
 #define DELETED UINT32_MAX
 
 struct header {
@@ -31,6 +33,8 @@ static struct entry {
 static int entry_count;
 static int log_fd;
 static int has_recovered;
+static int has_overwritten;
+static int is_pool_empty;
 static const char *flaw;
 
 static int has(const char *name) { return strcmp(flaw, name) == 0; }
@@ -66,7 +70,7 @@ static struct entry *apply(const struct header *header, const char *value) {
 }
 
 static void append(int fd, const struct entry *first, int count) {
-    int skips_fsync = has("no_fsync") || (has("large_value_without_fsync") && count == 1 && value_bytes(&first->header) > 70000);
+    int skips_fsync = strstr(flaw, "no_fsync") || (has("large_value_without_fsync") && count == 1 && value_bytes(&first->header) > 70000);
     char *records = NULL;
     size_t size = 0;
     FILE *stream = open_memstream(&records, &size);
@@ -152,13 +156,16 @@ static void serve(int fd) {
     if (has("large_value_hangs") && length > 70000) pause();
     if (has("large_value_is_never_answered") && length > 70000 && dup(fd) >= 0) return;
     if (has("large_value_gets_500") && length > 70000) return reply(fd, 500, "", 0);
+    if (is_pool_empty) return reply(fd, has("empty_pool_gives_500") ? 500 : 503, "", 0);
     struct entry *old = find(header.key);
     if (request[0] == 'G' || (has("delete_is_a_read") && request[0] == 'D')) {
         if (!old || old->header.length == DELETED) return reply(fd, 404, "", 0);
         if (has("new_keys_vanish") && strstr(header.key, "new")) return reply(fd, 404, "", 0);
+        if (has("no_fsync_and_forty_keys_vanish") && entry_count == 40 && !has_overwritten) return reply(fd, 404, "", 0);
         if (has("large_reads_are_cut") && old->header.length > 65536) return reply(fd, 200, old->value, 65536);
         return reply(fd, 200, old->value, old->header.length);
     }
+    has_overwritten |= old != NULL;
     if (has("refusal_empties_the_key") && length > 70000) {
         header.length = 0;
         header.checksum = checksum(&header, body);
@@ -190,6 +197,20 @@ static void serve(int fd) {
     if (++write_count % WRITES_PER_COMPACTION == 0) compact();
 }
 
+// Takes the connections that arrive within 50 ms, and has room for POOL_SIZE of them.
+static void serve_with_pool(int listener) {
+    struct pollfd pending = {.fd = listener, .events = POLLIN};
+    poll(&pending, 1, -1);
+    usleep(50000);
+    int fds[64], count = 0;
+    while (count < 64 && poll(&pending, 1, 0) > 0) fds[count++] = accept(listener, NULL, NULL);
+    for (int i = 0; i < count; i++) {
+        is_pool_empty = i >= POOL_SIZE;
+        serve(fds[i]);
+        close(fds[i]);
+    }
+}
+
 int main(int argc, char **argv) {
     flaw = argc > 1 ? argv[1] : "";
     if (has("needs_old_data") && access("log", F_OK) != 0) return 1;
@@ -199,6 +220,7 @@ int main(int argc, char **argv) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(8080)};
     require(bind(listener, (struct sockaddr *)&address, sizeof address) == 0 && listen(listener, 64) == 0);
     struct timeval timeout = {.tv_usec = 200000};
+    while (strstr(flaw, "empty_pool")) serve_with_pool(listener);
     for (;;) {
         int fd = accept(listener, NULL, NULL);
         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);
