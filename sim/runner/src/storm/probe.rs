@@ -327,7 +327,10 @@ impl Prober<'_> {
             && (overwrites || checks_recovery)
         {
             let checks_errors = checks_recovery && findings.answers_small_puts;
-            self.run(Probe { overwrites, checks_recovery, checks_errors, ..probe }, findings)?;
+            // Errors count only once the load is under way, so each connection needs enough requests.
+            let write_count = probe.write_count * probe.abilities.in_flight.unwrap_or(1);
+            let probe = Probe { write_count, overwrites, checks_recovery, checks_errors, ..probe };
+            self.run(probe, findings)?;
         }
         Ok(problem)
     }
