@@ -19,7 +19,9 @@ const STACK_LIMIT: usize = 0x2000_0000_0000;
 const STACK_BYTES: usize = 16 << 20;
 const GUARD_BYTES: usize = 64 << 10;
 /// The number of places at which a run's stack begins, and so of orders that a map can have.
-const STACK_OFFSETS: u64 = 1 << 16;
+const STACK_OFFSETS: u64 = 1 << 13;
+/// A frame with a cache-padded local rounds the stack pointer to this, which would merge closer places.
+const STACK_OFFSET_BYTES: usize = 128;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Turn {
@@ -104,7 +106,8 @@ fn take_turn(seed: u64, run: &mut dyn FnMut()) {
     }
     let _ends_turn = EndsTurn;
     statics::begin_for_libraries(UUID_CONTEXTS.get().into_iter().flatten().collect());
-    corosensei::on_stack(FixedStack { offset: (seed % STACK_OFFSETS) as usize * 16 }, run);
+    let offset = (seed % STACK_OFFSETS) as usize * STACK_OFFSET_BYTES;
+    corosensei::on_stack(FixedStack { offset }, run);
 }
 
 struct FixedStack {
