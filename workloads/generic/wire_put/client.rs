@@ -109,6 +109,7 @@ pub(super) struct WireClient {
     /// Whether an error that follows an injected one leaves the outcome of a write open.
     doubts_disk_errors: bool,
     doubts_deletes: bool,
+    /// Whether its client has further connections.
     has_siblings: bool,
     pub timeout: Duration,
     /// The bounds within which `timeout` follows the server's latency, if it does.

@@ -36,7 +36,7 @@ impl QuietPeriod {
         if self.index != faults.len() {
             *self = QuietPeriod { index: faults.len(), ..QuietPeriod::default() };
         }
-        // No connection is stale before the first fault, so any success shows that an error is not due.
+        // Before the first fault no connection is stale, so a success on any of them makes an error suspect.
         let is_fresh_error = faults.is_empty() && operation.ending == Ending::Error;
         let is_working = self.working_streams.iter().any(|(stream, connection)| {
             (is_fresh_error || *connection == operation.connection) && proves(*stream, operation)
