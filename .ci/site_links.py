@@ -1,7 +1,8 @@
 """An mdBook preprocessor that makes the manual's links to the rest of the repository work in the site.
 
-The README becomes the front page. Every other file or directory outside sim/docs that a page links to becomes a page
-under `repository/`, and so does whatever that links to. A broken link stays as it is, for the link checker to report.
+The README becomes the front page, and the changelog follows it. Every other file or directory outside sim/docs that
+a page links to becomes a page under `repository/`, and so does whatever that links to. A broken link stays as it is,
+for the link checker to report.
 """
 
 import base64
@@ -17,6 +18,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "sim/docs"
 README = ROOT / "README.md"
+CHANGELOG = ROOT / "CHANGELOG.md"
 # Code blocks match first, so that they are left alone.
 LINK = re.compile(r"(?ms:^```.*?^```)|(?P<label>!?\[[^\[\]]*\])\((?P<path>[^):#\s]+)(?P<anchor>#[^)]*)?\)")
 
@@ -26,6 +28,8 @@ Chapter = dict[str, Any]
 def site_path(source: Path) -> Path:
     if source == README:
         return Path("index.md")
+    if source == CHANGELOG:
+        return Path("changelog.md")
     if source.is_relative_to(DOCS):
         return source.relative_to(DOCS)
     return Path("repository", str(source.relative_to(ROOT)).removesuffix(".md") + ".md")
@@ -49,7 +53,7 @@ def rewrite_links(source: Path, text: str, linked: list[Path]) -> str:
         if not target.is_relative_to(DOCS):
             if link["label"].startswith("!"):
                 return f"{link['label']}({data_url(target)})"
-            if target != README and target not in linked:
+            if target not in (README, CHANGELOG) and target not in linked:
                 linked.append(target)
         return f"{link['label']}({os.path.relpath(site_path(target), site_path(source).parent)}{link['anchor'] or ''})"
 
@@ -89,6 +93,7 @@ def add_linked_files(items: list[Any]) -> None:
     for chapter in chapters(items):
         chapter["content"] = rewrite_links(DOCS / chapter["path"], chapter["content"], linked)
     items.insert(0, new_item("Wavetank", site_path(README), render(README, linked)))
+    items.insert(1, new_item("Changelog", site_path(CHANGELOG), render(CHANGELOG, linked)))
 
     # `linked` grows during this loop.
     files = [new_item(str(source.relative_to(ROOT)), site_path(source), render(source, linked)) for source in linked]

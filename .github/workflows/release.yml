@@ -53,6 +53,6 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
-          docs=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/sim/docs
+          tree=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag \
-            --notes "See [installation]($docs/install.md) and [upgrading]($docs/upgrading.md)." ./*
+            --notes "See [installation]($tree/sim/docs/install.md) and the [changelog]($tree/CHANGELOG.md)." ./*
