@@ -4,14 +4,9 @@
 
 ci_dir=$(realpath "$(dirname "${BASH_SOURCE[0]}")")
 
-# The releases, oldest first. A release is named by the first seven characters of its commit.
+# The commit of the last release, 0.3.0.
 # shellcheck disable=SC2034  # used by the scripts that source this file
-releases=(
-    b5ddb177db75956f471a7389d46a95aada6059b0
-    f94f6b12bab7dc66edc0b58a3c35f3ae8ab6cad7
-    fc6327efefe4749f791b0faf1461f7fafbd122ea
-    c9522820b8c10e4dde8126cf117750a63769cfce
-)
+last_release=0c0c88daf359584a3ffcb332f63d164ab687cc6a
 
 # The Cargo profile of the slow steps, and the program that they test.
 export CI_PROFILE=${CI_PROFILE:-release}

@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The compatibility checks read the released commits.
+          # The step `released` reads the commit of the last release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v6
