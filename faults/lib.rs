@@ -25,9 +25,6 @@
 //! lasts = "500ms..2s"
 //! ```
 
-#[cfg(not(without_compat))]
-mod compat;
-
 use std::sync::Arc;
 
 use host::Rng;
@@ -414,10 +411,6 @@ impl FaultTargets for LinkSides {
         self.describe_with_arrows(control, selected, ["<->", "->", "<-"])
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;
 
 #[cfg(test)]
 mod tests {

@@ -28,9 +28,6 @@
 
 #[path = "storm/client.rs"]
 mod client;
-#[cfg(not(without_compat))]
-#[path = "storm/compat.rs"]
-mod compat;
 #[path = "storm/runtime.rs"]
 mod runtime;
 #[path = "storm/setup.rs"]
@@ -379,7 +376,3 @@ fn fault_table(fault: &FaultFields) -> String {
     let lines = keys.map(|(key, value)| format!("{key} = {}\n", value.to_toml_value()));
     format!("[[fault]]\n{}", lines.collect::<String>())
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -31,8 +31,6 @@
 //! think = "10ms..30ms"
 //! ```
 
-#[cfg(not(without_compat))]
-mod compat;
 #[macro_use]
 mod macros;
 
@@ -66,7 +64,3 @@ pub fn definitions() -> Vec<Definition<Arc<dyn Workload>>> {
     words.sort_by_key(|workload| workload.word);
     words
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -34,8 +34,6 @@
 //! min_acks = 500                                   # a run with fewer acks is vacuous
 //! ```
 
-#[cfg(not(without_compat))]
-mod compat;
 #[macro_use]
 mod macros;
 
@@ -88,10 +86,6 @@ pub fn definitions() -> Vec<CheckDefinition> {
 pub fn metric_descriptions() -> Vec<(&'static str, &'static str)> {
     glossary::METRIC_DESCRIPTIONS.to_vec()
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;
 
 #[cfg(test)]
 mod tests {

@@ -90,48 +90,6 @@ fn the_kernel_does_not_print() {
     }
 }
 
-/// The step `clippy_rest` compiles the workspace with `--cfg without_compat`. That keeps our own code
-/// off the released aliases only if they are all in modules that the flag removes.
-#[test]
-fn released_aliases_are_only_in_compat_modules() {
-    let mut compat_modules = 0;
-    for file in files_with_extension("rs") {
-        if file.starts_with(Path::new(PROJECT_ROOT).join("sim/tests")) {
-            continue;
-        }
-        let text = fs::read_to_string(&file).unwrap();
-        let lines: Vec<&str> = text.lines().map(str::trim).collect();
-        let is_compat = file.with_extension("").iter().any(|part| part == "compat");
-        for (at, line) in lines.iter().enumerate().filter(|_| !is_compat) {
-            let attributes = || lines[..at].iter().rev().take_while(|line| line.starts_with("#["));
-            let is_hidden_alias = line.starts_with("pub use ")
-                && line.contains(" as ")
-                && attributes().any(|line| *line == "#[doc(hidden)]");
-            assert!(!is_hidden_alias, "{}:{}: move this to `compat`", file.display(), at + 1);
-            if *line == "mod compat;" || line.contains("compat::") && line.starts_with("pub use") {
-                let is_removable = attributes().any(|line| *line == "#[cfg(not(without_compat))]");
-                assert!(is_removable, "{}:{}: the flag must remove this", file.display(), at + 1);
-                compat_modules += usize::from(*line == "mod compat;");
-            }
-        }
-    }
-    assert!(compat_modules >= 15, "only {compat_modules} compat modules were found");
-}
-
-/// `.ci/api` ignores what is hidden, so that a release does not freeze it.
-#[test]
-fn internal_modules_are_hidden() {
-    let mut found = 0;
-    for file in files_with_extension("rs").iter().filter(|file| file.ends_with("lib.rs")) {
-        let text = fs::read_to_string(file).unwrap();
-        for (at, _) in text.match_indices("pub mod internal") {
-            assert!(text[..at].ends_with("#[doc(hidden)]\n"), "{}", file.display());
-            found += 1;
-        }
-    }
-    assert!(found >= 2, "only {found} internal modules were found");
-}
-
 #[test]
 fn import_cycles_match_the_manual() {
     let manual =

@@ -166,10 +166,6 @@ pub trait ProducerHooks: Send + Sync {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::client::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

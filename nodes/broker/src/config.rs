@@ -202,10 +202,6 @@ pub(crate) fn settings_with(changes: &[(&str, &str)]) -> BrokerSettings {
     own
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::config::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

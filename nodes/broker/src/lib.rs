@@ -34,8 +34,6 @@ mod calibrate;
 mod channel;
 pub mod client;
 mod coding;
-#[cfg(not(without_compat))]
-mod compat;
 pub mod config;
 mod connection;
 mod control;
@@ -73,7 +71,3 @@ pub const EVENT_NAMES: &[&[&str]] = &[
     event::RecordEvent::WORDS,
     event::GroupEvent::WORDS,
 ];
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

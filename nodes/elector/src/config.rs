@@ -53,10 +53,6 @@ impl ElectorSettings {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::config::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -37,8 +37,6 @@
 //! always = ["election_safety"]
 //! ```
 
-#[cfg(not(without_compat))]
-mod compat;
 pub mod config;
 pub mod event;
 mod node;
@@ -52,7 +50,3 @@ pub const INJECTED_BUGS: &[(&str, &str)] = raft_driver::PLANTS;
 /// The names of all events that this node emits.
 pub const EVENT_NAMES: &[&[&str]] =
     &[raft_driver::event::RaftEvent::WORDS, event::ElectorEvent::WORDS];
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -150,7 +150,3 @@ impl Client {
         }
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::client::*;

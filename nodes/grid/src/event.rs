@@ -209,7 +209,3 @@ impl GridEvent {
         })
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::event::*;

@@ -41,8 +41,6 @@
 mod call;
 mod checkpoint;
 pub mod client;
-#[cfg(not(without_compat))]
-mod compat;
 pub mod config;
 pub mod event;
 mod flush;
@@ -94,7 +92,3 @@ pub const EVENT_NAMES: &[&[&str]] =
 
 /// The page size in bytes.
 const PAGE_BYTES: u64 = 16 * 1024;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -287,10 +287,6 @@ impl RowsBuilder {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::rows::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

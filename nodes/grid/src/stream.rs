@@ -74,7 +74,3 @@ host::events! {
         } => Detail, "partition {partition} could not be read";
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::stream::*;

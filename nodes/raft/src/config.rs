@@ -283,10 +283,6 @@ impl Config {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::config::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

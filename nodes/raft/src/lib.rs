@@ -42,8 +42,6 @@
 mod apply;
 mod boot;
 mod chain;
-#[cfg(not(without_compat))]
-mod compat;
 pub mod config;
 mod driver;
 pub mod event;
@@ -369,7 +367,3 @@ impl Raft {
         }
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

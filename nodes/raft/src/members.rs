@@ -250,10 +250,6 @@ pub(crate) fn decode_conf_change(entry: &Entry) -> Option<ConfChangeV2> {
     (explicit != change.changes.is_empty()).then_some(change)
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::members::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -87,10 +87,6 @@ async fn sync_and_rename_segment(disk: &Disk, new_segment: Option<(File, u64)>) 
     disk.sync_dir().await
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::prior::*;
-
 #[cfg(test)]
 mod tests {
     use host::Member;

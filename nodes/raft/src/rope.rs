@@ -147,10 +147,6 @@ impl<'a> LittleEndianReader<'a> {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::rope::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

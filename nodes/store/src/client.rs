@@ -385,10 +385,6 @@ fn no_reply_reason(contact: LeaderReachability) -> &'static str {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::client::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

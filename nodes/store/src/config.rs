@@ -88,10 +88,6 @@ impl raft_driver::AppSettings for StoreSettings {}
 /// All settings of a store node.
 pub type Config = raft_driver::NodeConfig<StoreSettings>;
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::config::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -40,8 +40,6 @@ mod batch;
 mod buffers;
 pub mod client;
 mod command;
-#[cfg(not(without_compat))]
-mod compat;
 pub mod config;
 mod connection;
 mod encoding;
@@ -71,7 +69,3 @@ pub const EVENT_NAMES: &[&[&str]] =
     &[raft_driver::event::RaftEvent::WORDS, event::StoreEvent::WORDS];
 
 pub use server::run;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -554,10 +554,6 @@ impl Backend for TestMachine {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -573,6 +569,3 @@ mod tests {
         assert_eq!((reserved, peak), (20, 100));
     }
 }
-
-#[cfg(not(without_compat))]
-mod compat;

@@ -33,8 +33,6 @@ compile_error!(
 
 mod args;
 mod commands;
-#[cfg(not(without_compat))]
-mod compat;
 mod dispatch;
 mod help;
 mod reference;
@@ -53,9 +51,6 @@ pub mod internal {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use compat::*;
 use kernel::outcome::exit;
 use kernel::registry::Registry;
 use kernel::session::Session;

@@ -593,7 +593,3 @@ macro_rules! impl_op_future {
 }
 
 impl_op_future!(OpFuture, BackendRefOpFuture<'_>);
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::backend::*;

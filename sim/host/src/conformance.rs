@@ -201,7 +201,3 @@ impl<T> PendingTaskResult<T> {
         }
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::conformance::*;

@@ -74,10 +74,6 @@ pub fn update_checksum(sum: &mut Hasher, bytes: &Bytes) {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::crc::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -544,7 +544,3 @@ impl<'a> SettingsReader<'a> {
 #[cfg(test)]
 #[path = "doc_tests.rs"]
 mod tests;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::doc::*;

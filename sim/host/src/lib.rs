@@ -43,8 +43,6 @@ pub mod backend;
 mod calibration;
 mod chunks;
 mod clock;
-#[cfg(not(without_compat))]
-mod compat;
 pub mod conformance;
 pub mod crc;
 mod disk;
@@ -253,7 +251,3 @@ impl Host {
         OpFuture::new(self.backend.clone(), op)
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -505,7 +505,3 @@ fn boot_ended_error() -> io::Error {
 fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::real::*;

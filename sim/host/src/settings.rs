@@ -414,10 +414,6 @@ macro_rules! settings {
     };
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::settings::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

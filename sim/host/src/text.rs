@@ -193,10 +193,6 @@ pub(crate) fn is_plain_word(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=:,%+@".contains(c))
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::text::*;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -343,10 +343,6 @@ pub fn show_millis(ns: u64) -> String {
     format!("{}.{:03}", ns / 1_000_000, ns / 1_000 % 1_000)
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::unit::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -370,7 +370,3 @@ pub fn anomaly_types(anomalies: &[Anomaly]) -> Vec<&'static str> {
     let present = |name: &&&str| anomalies.iter().any(|a| a.name == **name);
     ANOMALIES.iter().filter(present).copied().collect()
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::kafka::*;

@@ -29,8 +29,6 @@
 //! ```
 
 mod account;
-#[cfg(not(without_compat))]
-mod compat;
 mod datum;
 mod exact_json;
 mod history;
@@ -63,7 +61,3 @@ pub use line::parse;
 
 /// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -34,7 +34,3 @@ pub use options::{Consistency, Model, Options};
 pub use picture::{Bar, anomaly_bars, escape_and_truncate, render_diagram};
 pub use recording::Recording;
 pub use report::{Report, Violation};
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::recorded::*;

@@ -12,7 +12,3 @@ pub use ladder::{
     BranchPoint, FailureToExplain, KneeSearchResult, knee, measure_failure_rates, search_for_knee,
     wilson,
 };
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::cause::*;

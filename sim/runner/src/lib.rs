@@ -13,10 +13,6 @@ pub use seed::{
 
 /// The simulated world of a run, and the state that its components share.
 pub mod world {
-    #[cfg(feature = "full")]
-    #[cfg(not(without_compat))]
-    #[doc(hidden)]
-    pub use crate::compat::world::*;
     pub use seed::world::*;
 }
 
@@ -28,9 +24,6 @@ mod builder;
 pub mod cause;
 pub mod changes;
 pub mod claims;
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-mod compat;
 mod costs;
 mod default_faults;
 pub mod error;

@@ -624,11 +624,6 @@ pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, String> {
     })
 }
 
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::library::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,8 +13,3 @@ pub use search::{
     FailingRunSize, ShrinkBudget, ShrinkResult, ShrinkStep, Shrinker, shrink_and_count,
 };
 pub use strategy::{FailingCase, FailureIdentity, ShrinkCase, ShrinkJudge, shrink};
-
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::shrink::*;

@@ -57,7 +57,3 @@ pub use definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
 pub use outcome::{FailedRunGroup, StudyResult};
 pub use run::{StudyProgress, ValidatedStudy};
 pub use spec::StudySpec;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study::*;

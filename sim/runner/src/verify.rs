@@ -13,8 +13,3 @@ pub use compare::{
 };
 pub use run::{Divergence, RerunMismatch, VerifyResult, verify_determinism};
 pub use witness::run_as_perturbed_child;
-
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::verify::*;

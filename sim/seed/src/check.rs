@@ -632,7 +632,3 @@ pub trait Check: Send {
         Vec::new()
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::check::*;

@@ -355,7 +355,3 @@ fn read_claim_quantity(
         (_, Some(metric)) => Some(SimulatedQuantity::Measure(metric, printed)),
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims::*;

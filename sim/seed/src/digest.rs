@@ -128,10 +128,6 @@ pub fn first_difference(a: &[u128], b: &[u128]) -> (u64, u64) {
     (same * DIGEST_CHECKPOINT_INTERVAL, (same + 1) * DIGEST_CHECKPOINT_INTERVAL)
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::digest::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

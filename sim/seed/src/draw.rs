@@ -103,10 +103,6 @@ impl JitterStream {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::draw::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

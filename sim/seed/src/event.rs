@@ -361,7 +361,3 @@ impl Event for ClientEvent {
         }
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::event::*;

@@ -32,7 +32,3 @@ pub trait Fault: Send + Sync {
         None
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::fault::*;

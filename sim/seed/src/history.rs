@@ -656,10 +656,6 @@ fn compact_trace(trace: &mut Vec<RunTraceLine>) {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::history::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

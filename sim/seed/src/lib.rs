@@ -54,8 +54,6 @@ mod cancellation;
 pub mod check;
 pub mod claims;
 mod command_runs;
-#[cfg(not(without_compat))]
-mod compat;
 mod condition;
 mod costs;
 mod created_nodes;
@@ -105,7 +103,3 @@ mod verdict;
 mod violation_kind;
 pub mod workload;
 pub mod world;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::printed;

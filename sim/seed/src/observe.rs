@@ -104,7 +104,3 @@ pub enum ObservedActivity<'a> {
     /// operations, and not those that follow from them, such as the ones that a command prints.
     SkippableOp { client: u64, op: u64 },
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::observe::*;

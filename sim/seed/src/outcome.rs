@@ -253,7 +253,3 @@ pub struct OutcomeWithEvidence {
     #[doc(hidden)]
     pub extrapolations: Vec<Extrapolation>,
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::outcome::*;

@@ -135,7 +135,3 @@ impl Plan {
         self.load.is_none() && self.mask == SkippedOps::default()
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::plan::*;

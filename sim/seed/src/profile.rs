@@ -346,10 +346,6 @@ fn read_profile_constant(reader: &mut SettingsReader<'_>, path: &str) -> Constan
     Constant { name, value, fitted_on, place: location }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::profile::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

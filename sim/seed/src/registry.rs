@@ -388,7 +388,4 @@ impl Registry {
     }
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::registry::*;
 pub use crate::spelling::{did_you_mean, unknown_name_error};

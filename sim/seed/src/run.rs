@@ -78,7 +78,3 @@ pub fn run_with_attachment(
 pub fn leak(registry: Registry) -> &'static Registry {
     Box::leak(Box::new(registry))
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::run::*;

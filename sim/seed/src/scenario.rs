@@ -536,7 +536,3 @@ fn read_shows_table(
     let fix = Some(head.cure.0).filter(|c| !c.is_empty());
     Some(ExpectedSymptoms { symptoms, cure: fix, share: head.share, tour: head.tour })
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::scenario::*;

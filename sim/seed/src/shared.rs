@@ -184,7 +184,3 @@ impl Simulator for MadsimPlugin {
         crate::created_nodes::on_create_node(node);
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::shared::*;

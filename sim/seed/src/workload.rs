@@ -502,7 +502,3 @@ impl Client {
         self.host.emit(ClientEvent::ReadBackFailed { client: self.number, key });
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::workload::*;

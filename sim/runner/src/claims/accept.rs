@@ -222,11 +222,6 @@ pub fn scale_constant(text: &str, percent: u64) -> Option<(String, f64)> {
     (new != text.trim() && factor > 0.0).then_some((new, factor))
 }
 
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims_accept::*;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -197,8 +197,3 @@ pub fn uncertain_constants<'a>(scenario: &'a Scenario, charged: &[String]) -> Ve
     };
     scenario.profile.constants.iter().filter(uses).collect()
 }
-
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims_audit::*;

@@ -152,11 +152,6 @@ pub fn fill_placeholders(text: &str, show: impl Fn(&str) -> String) -> String {
     out
 }
 
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims_layout::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

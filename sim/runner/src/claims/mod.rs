@@ -13,8 +13,3 @@ pub mod audit;
 pub mod layout;
 
 pub use seed::claims::{ClaimRole, ClaimRow, Claims, Provenance, SimulatedQuantity, figure};
-
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims::*;

@@ -193,11 +193,6 @@ pub(crate) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
     }
 }
 
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::library_machine::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

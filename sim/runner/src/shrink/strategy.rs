@@ -425,8 +425,3 @@ impl ShrinkState<'_> {
 
 #[cfg(test)]
 mod tests;
-
-#[cfg(feature = "full")]
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::shrink_strategy::*;

@@ -575,7 +575,3 @@ pub(super) enum PlusSign {
     Shown,
     Omitted,
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study_advice::*;

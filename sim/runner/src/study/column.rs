@@ -109,7 +109,3 @@ pub fn choose_display_unit(unit: &str, greatest: f64) -> (String, f64) {
     let (symbol, scale) = scales.into_iter().find(|s| greatest >= s.1).unwrap_or(("B", 1.0));
     (format!("{symbol}{rest}"), scale)
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study_column::*;

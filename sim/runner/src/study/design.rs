@@ -91,7 +91,3 @@ pub fn humanise_param_value(value: &str) -> String {
         _ => value.to_string(),
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study_design::*;

@@ -144,7 +144,3 @@ pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
 pub(super) fn unseen_percent_max(runs: usize) -> f64 {
     (100.0 * (1.0 - 0.05_f64.powf(1.0 / runs as f64))).ceil()
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study_statistics::*;

@@ -122,7 +122,3 @@ impl StudyTable {
         steps
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::study_turns::*;

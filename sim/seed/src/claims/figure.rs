@@ -251,10 +251,6 @@ pub fn is_same_quantity(published: &str, effective: &str) -> bool {
         })
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::claims_figure::*;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -225,7 +225,3 @@ impl DirtyPageTracker {
         self.dirty_and_in_flight_bytes - self.in_flight_bytes > self.dirty_limit_bytes / 2
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_disk::*;

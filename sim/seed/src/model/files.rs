@@ -215,6 +215,5 @@ pub(crate) fn recorded_loss(files: &FileSystem, record: &[Survivor]) -> Loss {
     persistence(files).loss_keeping(summary)
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_files::*;
+#[cfg(test)]
+mod tests;

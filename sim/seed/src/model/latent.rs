@@ -1,7 +1,3 @@
 //! Latent damage: what a fault has done to a disk, but the page cache still hides.
 
 pub use filesystem::latent::{DamageCause, DamageKind, DamageOnset};
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_latent::*;

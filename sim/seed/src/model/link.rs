@@ -204,7 +204,3 @@ impl Link {
         MAX_RETRANSMISSIONS + 1
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_link::*;

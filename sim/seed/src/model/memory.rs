@@ -407,7 +407,3 @@ impl Heap {
         }
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_memory::*;

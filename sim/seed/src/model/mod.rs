@@ -50,7 +50,3 @@ pub(crate) fn transfer_ns(bytes: u64, rate: host::unit::Rate) -> u64 {
     let ns = (u128::from(bytes) * 1_000_000_000).div_ceil(u128::from(rate.0));
     u64::try_from(ns).unwrap_or(u64::MAX)
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model::*;

@@ -59,7 +59,3 @@ impl<T: Copy> ActiveFaultValues<T> {
         self.0.iter().map(|(_, value)| *value)
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_overlaps::*;

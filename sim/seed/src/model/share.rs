@@ -403,7 +403,3 @@ impl<K: Ord + Copy> RoundRobin<K> {
         running.job_completes_at = running.charged_until.saturating_add(ns);
     }
 }
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_share::*;

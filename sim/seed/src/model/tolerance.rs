@@ -91,10 +91,6 @@ fn try_admit_host(admitted: &mut BTreeSet<usize>, budget: usize, host: usize) ->
     true
 }
 
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::model_tolerance::*;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -304,7 +304,3 @@ const CLAIM_KEY_DOCS: KeyDocs = &[
         "Why the simulation misses the figure, or where the system's source code contradicts it.",
     ),
 ];
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::scenario_keys::*;

@@ -259,7 +259,3 @@ impl World {
 }
 
 pub(crate) use status::NodeFailure;
-
-#[cfg(not(without_compat))]
-#[doc(hidden)]
-pub use crate::compat::world::*;

@@ -10,8 +10,9 @@ use host::unit::Size;
 use host::{Chunks, OpenMode};
 use proptest::prelude::*;
 
+use super::{Files, SyncMark};
 use crate::draw::RandomStreams;
-use crate::model::files::{FileNo, Files, Survivor, SyncMark};
+use crate::model::files::{FileNo, Survivor};
 
 pub(super) const DISK_CAPACITY_BYTES: u64 = 40_000;
 const FILE_NAMES: [&str; 4] = ["a", "a/b", "a/c", "d"];

@@ -1,5 +1,5 @@
 //! Tests of the guarantees of fsync under power loss, beyond the comparison with the naive model in
-//! `tests_files`. Fsynced data survives, a prefix of a log survives, an atomic replace leaves the
+//! `naive_model`. Fsynced data survives, a prefix of a log survives, an atomic replace leaves the
 //! old or the new file, and a recorded power loss replays exactly.
 
 use bytes::Bytes;
@@ -7,8 +7,9 @@ use host::unit::Size;
 use host::{Chunks, OpenMode};
 use proptest::prelude::*;
 
-use super::tests_files::{FilesModelHarness, file_op_strategy};
-use crate::model::files::{Files, Survivor};
+use super::Files;
+use super::naive_model::{FilesModelHarness, file_op_strategy};
+use crate::model::files::Survivor;
 
 fn read_all_files(files: &Files) -> Vec<(String, Vec<u8>)> {
     let read = |name: String| {

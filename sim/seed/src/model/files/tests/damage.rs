@@ -6,7 +6,8 @@ use host::OpenMode;
 use host::unit::Size;
 use proptest::prelude::*;
 
-use crate::model::files::{DamageReport, Files, SectorOutcome};
+use super::Files;
+use crate::model::files::{DamageReport, SectorOutcome};
 use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 
 fn test_damage_cause(onset: DamageOnset, kind: DamageKind) -> DamageCause {

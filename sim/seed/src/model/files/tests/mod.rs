@@ -1,14 +1,9 @@
-//! `Files`, the released model of a Rust node's disk. It is a view of the strict `filesystem` model,
-//! which the engine uses directly.
+//! Tests of a Rust node's files, without time. [`Files`] drives the strict `filesystem` model and
+//! the parent module's power loss, as `world::storage` does in a run.
 
-#![allow(missing_docs)]
-
-#[cfg(test)]
-mod tests_damage;
-#[cfg(test)]
-mod tests_files;
-#[cfg(test)]
-mod tests_power;
+mod damage;
+mod naive_model;
+mod power_loss;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +23,7 @@ use crate::model::latent::{DamageCause, DamageKind, DamageOnset};
 
 /// An fsync in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SyncMark {
+struct SyncMark {
     /// The file, or `None` for the directory.
     file: Option<FileNo>,
     /// The first operation that it does not cover.
@@ -36,11 +31,11 @@ pub struct SyncMark {
 }
 
 /// Decides the outcome of a sector, given its file's name and its number.
-pub type SectorOutcomeFn<'a> = dyn FnMut(&str, u64) -> SectorOutcome + 'a;
+type SectorOutcomeFn<'a> = dyn FnMut(&str, u64) -> SectorOutcome + 'a;
 
 /// The files of one host.
 #[derive(Clone, Debug)]
-pub struct Files {
+struct Files {
     files: FileSystem,
     capacity_bytes: u64,
     open_counts: BTreeMap<FileNo, u32>,
@@ -61,7 +56,7 @@ fn range((at, len): (u64, u64)) -> Range<u64> {
 }
 
 impl Files {
-    pub fn new(capacity: Size) -> Files {
+    fn new(capacity: Size) -> Files {
         Files {
             files: flat::format(PersistenceModel::Strict, capacity.0),
             capacity_bytes: capacity.0,
@@ -78,67 +73,67 @@ impl Files {
         contents.map(|_| file).ok_or_else(missing)
     }
 
-    pub fn open(&mut self, path: &str, mode: OpenMode) -> io::Result<FileNo> {
+    fn open(&mut self, path: &str, mode: OpenMode) -> io::Result<FileNo> {
         let file = flat::open(&mut self.files, path, mode)?;
         *self.open_counts.entry(file).or_default() += 1;
         Ok(file)
     }
 
-    pub fn close(&mut self, file: FileNo) {
+    fn close(&mut self, file: FileNo) {
         if let Some(count) = self.open_counts.get_mut(&file).filter(|count| **count > 0) {
             *count -= 1;
             self.files.release(file);
         }
     }
 
-    pub fn append(&mut self, file: FileNo, data: Chunks) -> io::Result<u64> {
+    fn append(&mut self, file: FileNo, data: Chunks) -> io::Result<u64> {
         let at = self.len(file);
         self.write_at(file, &[(at, data)]).map(|()| at)
     }
 
-    pub fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
+    fn write_at(&mut self, file: FileNo, extents: &[(u64, Chunks)]) -> io::Result<()> {
         self.existing(file)?;
         flat::write(&mut self.files, file, extents)
     }
 
-    pub fn read_at(&self, file: FileNo, offset: u64, len: u64) -> Chunks {
+    fn read_at(&self, file: FileNo, offset: u64, len: u64) -> Chunks {
         flat::read(&self.files, file, range((offset, len)))
     }
 
-    pub fn len(&self, file: FileNo) -> u64 {
+    fn len(&self, file: FileNo) -> u64 {
         self.existing(file).map_or(0, |file| self.files.contents(file).size())
     }
 
-    pub fn truncate(&mut self, file: FileNo, len: u64) -> io::Result<()> {
+    fn truncate(&mut self, file: FileNo, len: u64) -> io::Result<()> {
         self.existing(file)?;
         flat::truncate(&mut self.files, file, len)
     }
 
-    pub fn remove(&mut self, path: &str) -> io::Result<()> {
+    fn remove(&mut self, path: &str) -> io::Result<()> {
         flat::remove(&mut self.files, path)
     }
 
-    pub fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
+    fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
         flat::rename(&mut self.files, from, to)
     }
 
-    pub fn list(&self, prefix: &str) -> Vec<String> {
+    fn list(&self, prefix: &str) -> Vec<String> {
         flat::list(&self.files, prefix).map(|(name, _)| name.to_string()).collect()
     }
 
-    pub fn name(&self, file: FileNo) -> Option<&str> {
+    fn name(&self, file: FileNo) -> Option<&str> {
         self.files.tree().get(file)?.links().first()?.name.to_str()
     }
 
-    pub fn find(&self, path: &str) -> Option<FileNo> {
+    fn find(&self, path: &str) -> Option<FileNo> {
         flat::find(&self.files, path)
     }
 
-    pub fn sync_begin(&self, file: FileNo) -> SyncMark {
+    fn sync_begin(&self, file: FileNo) -> SyncMark {
         SyncMark { file: Some(file), end: self.files.next_operation() }
     }
 
-    pub fn sync_dir_begin(&self) -> SyncMark {
+    fn sync_dir_begin(&self) -> SyncMark {
         SyncMark { file: None, end: self.files.next_operation() }
     }
 
@@ -147,47 +142,47 @@ impl Files {
         self.files.begin_sync(scope).begun_before(mark.end)
     }
 
-    pub fn sync_end(&mut self, mark: SyncMark) {
+    fn sync_end(&mut self, mark: SyncMark) {
         self.files.complete_sync(&self.request(mark));
         mark.file.into_iter().for_each(|file| self.files.note_fsync(file));
     }
 
-    pub fn sync_dir(&mut self) {
+    fn sync_dir(&mut self) {
         self.sync_end(self.sync_dir_begin());
     }
 
-    pub fn durable_len(&self, path: &str) -> u64 {
+    fn durable_len(&self, path: &str) -> u64 {
         self.find(path).map_or(0, |file| self.files.acknowledged_len(file))
     }
 
-    pub fn dirty_bytes(&self, file: FileNo) -> u64 {
+    fn dirty_bytes(&self, file: FileNo) -> u64 {
         let pending = persistence(&self.files).summarise(&Loss::default());
         pending.files.get(&file).map_or(0, |share| share.pending)
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    fn memory_bytes(&self) -> u64 {
         self.files.memory_bytes()
     }
 
-    pub fn space_left(&self) -> u64 {
+    fn space_left(&self) -> u64 {
         self.files.free_bytes()
     }
 
-    pub fn used(&self) -> u64 {
+    fn used(&self) -> u64 {
         self.files.used_bytes()
     }
 
-    pub fn set_limit(&mut self, limit: Option<u64>) {
+    fn set_limit(&mut self, limit: Option<u64>) {
         self.files.set_capacity(self.capacity_bytes.min(limit.unwrap_or(u64::MAX)));
     }
 
-    pub fn process_crash(&mut self) {
+    fn process_crash(&mut self) {
         self.open_counts.clear();
         self.files.release_all();
         self.reveal(DamageOnset::Restart);
     }
 
-    pub fn power_loss(
+    fn power_loss(
         &mut self,
         sample: &mut impl FnMut(&str, u64) -> u64,
         tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
@@ -205,7 +200,7 @@ impl Files {
         survivors
     }
 
-    pub fn power_loss_exact(
+    fn power_loss_exact(
         &mut self,
         record: &[Survivor],
         tear: Option<(u64, &mut SectorOutcomeFn<'_>)>,
@@ -227,11 +222,11 @@ impl Files {
         self.report.lines.extend(damage.lines);
     }
 
-    pub fn take_damage_report(&mut self) -> DamageReport {
+    fn take_damage_report(&mut self) -> DamageReport {
         std::mem::take(&mut self.report)
     }
 
-    pub fn ack_lying_fsync(&mut self, mark: SyncMark, at: Time) {
+    fn ack_lying_fsync(&mut self, mark: SyncMark, at: Time) {
         if mark.file.is_none() {
             self.falsely_acked_dir_end = self.falsely_acked_dir_end.max(mark.end);
         }
@@ -240,22 +235,22 @@ impl Files {
         self.files.fake_sync(self.request(mark), at, true);
     }
 
-    pub fn persist_due_lying_fsyncs(&mut self, now: Time) {
+    fn persist_due_lying_fsyncs(&mut self, now: Time) {
         self.files.complete_faked_syncs(now.min(Time::MAX - 1));
     }
 
-    pub fn complete_lying_dir_fsyncs(&mut self) {
+    fn complete_lying_dir_fsyncs(&mut self) {
         self.sync_end(SyncMark { file: None, end: self.falsely_acked_dir_end });
     }
 
-    pub fn falsely_acked_dir_ops(&self) -> u64 {
+    fn falsely_acked_dir_ops(&self) -> u64 {
         let pending = |it: &Files| persistence(&it.files).summarise(&Loss::default()).names.pending;
         let mut honest = self.clone();
         honest.complete_lying_dir_fsyncs();
         pending(self) - pending(&honest)
     }
 
-    pub fn fail_sync(&mut self, mark: SyncMark, cause: DamageCause) {
+    fn fail_sync(&mut self, mark: SyncMark, cause: DamageCause) {
         let Some(file) = mark.file else { return };
         let failed = self.files.fail_sync(&self.request(mark), cause.shows == DamageOnset::Now);
         if cause.counts != DamageKind::Told || cause.shows == DamageOnset::Restart {
@@ -267,19 +262,19 @@ impl Files {
         }
     }
 
-    pub fn lose_last_writes(&mut self, file: FileNo, count: usize, cause: DamageCause) {
+    fn lose_last_writes(&mut self, file: FileNo, count: usize, cause: DamageCause) {
         let writes = persistence(&self.files).pending_writes_to(file);
         for range in writes.into_iter().rev().take(count).rev() {
             self.files.lose_write(file, range, cause);
         }
     }
 
-    pub fn last_write(&self, file: FileNo) -> Option<(u64, u64)> {
+    fn last_write(&self, file: FileNo) -> Option<(u64, u64)> {
         let last = persistence(&self.files).pending_writes_to(file).pop()?;
         Some((last.start, last.end - last.start))
     }
 
-    pub fn overwrite_on_device(
+    fn overwrite_on_device(
         &mut self,
         file: FileNo,
         at: u64,
@@ -296,11 +291,11 @@ impl Files {
         len
     }
 
-    pub fn flip_bits(&mut self, file: FileNo, place: (u64, u64), seed: u64, cause: DamageCause) {
+    fn flip_bits(&mut self, file: FileNo, place: (u64, u64), seed: u64, cause: DamageCause) {
         self.corrupt(file, range(place), Some(seed), cause);
     }
 
-    pub fn make_unreadable(&mut self, file: FileNo, place: (u64, u64), cause: DamageCause) {
+    fn make_unreadable(&mut self, file: FileNo, place: (u64, u64), cause: DamageCause) {
         self.corrupt(file, range(place), None, cause);
     }
 
@@ -311,70 +306,33 @@ impl Files {
         }
     }
 
-    pub fn unreadable_cause(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
+    fn unreadable_cause(&self, file: FileNo, at: u64, len: u64) -> Option<usize> {
         self.files.unreadable_cause(file, range((at, len)))
     }
 
-    pub fn overlaps_corruption(&self, file: FileNo, at: u64, len: u64) -> bool {
+    fn overlaps_corruption(&self, file: FileNo, at: u64, len: u64) -> bool {
         self.files.was_corrupted(file, range((at, len)))
     }
 
-    pub fn corruptible_len(&self, path: &str, spare_end: bool) -> u64 {
+    fn corruptible_len(&self, path: &str, spare_end: bool) -> u64 {
         self.find(path).map_or(0, |file| self.files.corruptible_len(file, spare_end))
     }
 
-    pub fn durable_copy(&self) -> Files {
+    fn durable_copy(&self) -> Files {
         let mut copy = self.clone();
         copy.power_loss(&mut |_, _| 0, None);
         copy.report = DamageReport::default();
         copy
     }
 
-    pub fn replace_all_files(&mut self, mut with: Files) {
+    fn replace_all_files(&mut self, mut with: Files) {
         with.files.skip_inode_numbers_of(&self.files);
         let capacity = self.files.capacity_bytes();
         with.set_limit(Some(capacity).filter(|limit| *limit < self.capacity_bytes));
         *self = with;
     }
 
-    pub fn wipe(&mut self) {
+    fn wipe(&mut self) {
         self.replace_all_files(Files::new(Size(self.capacity_bytes)));
     }
-}
-
-impl Files {
-    renamed!(fn dirty(&self, file: FileNo) -> u64 = dirty_bytes);
-    renamed!(fn bytes(&self) -> u64 = memory_bytes);
-    renamed!(fn crash(&mut self) = process_crash);
-    renamed!(fn take_toll(&mut self) -> DamageReport = take_damage_report);
-    renamed!(fn sync_lies(&mut self, mark: SyncMark, at: Time) = ack_lying_fsync);
-    renamed!(fn settle(&mut self, now: Time) = persist_due_lying_fsyncs);
-    renamed!(fn settle_dir(&mut self) = complete_lying_dir_fsyncs);
-    renamed!(fn believed_names(&self) -> u64 = falsely_acked_dir_ops);
-    renamed!(fn sync_failed(&mut self, mark: SyncMark, cause: DamageCause) = fail_sync);
-    renamed!(
-        fn lose_last(&mut self, file: FileNo, count: usize, cause: DamageCause) = lose_last_writes
-    );
-    renamed!(
-        fn overlay(&mut self, file: FileNo, at: u64, chunks: &Chunks, cause: DamageCause) -> u64
-            = overwrite_on_device
-    );
-
-    #[doc(hidden)]
-    pub fn rot(&mut self, file: FileNo, (at, len): (u64, u64), seed: u64, cause: DamageCause) {
-        self.flip_bits(file, (at, len), seed, cause)
-    }
-
-    #[doc(hidden)]
-    pub fn spoil(&mut self, file: FileNo, (at, len): (u64, u64), cause: DamageCause) {
-        self.make_unreadable(file, (at, len), cause)
-    }
-
-    renamed!(
-        fn unreadable(&self, file: FileNo, at: u64, len: u64) -> Option<usize> = unreadable_cause
-    );
-    renamed!(fn meets_harm(&self, file: FileNo, at: u64, len: u64) -> bool = overlaps_corruption);
-    renamed!(fn sound_len(&self, path: &str, spare_end: bool) -> u64 = corruptible_len);
-    renamed!(fn copy(&self) -> Files = durable_copy);
-    renamed!(fn replace(&mut self, with: Files) = replace_all_files);
 }
