@@ -12,7 +12,7 @@
 //! Not modelled: directory operations lost out of order. Source: ALICE (Pillai et al., OSDI 2014).
 
 use host::settings::Text;
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 
 use crate::io_fault;
 
@@ -34,5 +34,10 @@ pub const FAULT_DESCRIPTION: &str = "\
 pub fn make_fault(p: DirEntryLostParams) -> impl Fault {
     let synced = p.reach == LosableDirOps::IncludingSynced;
     let detail = if synced { ", synced names too" } else { "" };
-    io_fault("dir_entry_lost", detail, &Text::default(), IoFaultKind::NamesLost { synced })
+    io_fault(
+        "dir_entry_lost",
+        detail,
+        &Text::default(),
+        IoEffect::DirOpsLost { fakes_fsync: synced },
+    )
 }

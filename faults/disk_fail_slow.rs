@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 use seed::internal::{FaultProperties, Onset};
 
 use crate::io_fault;
@@ -42,11 +42,11 @@ pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::Ambient);
 pub fn make_fault(p: DiskFailSlowParams) -> impl Fault {
     let factor = (p.least.min(p.most), p.least.max(p.most));
     let slow_ns = nanos(p.episode);
-    let well_ns = nanos(p.calm);
+    let normal_ns = nanos(p.calm);
     io_fault(
         "disk_fail_slow",
         "",
         &Text::default(),
-        IoFaultKind::Episodes { factor, slow_ns, well_ns },
+        IoEffect::SlowEpisodes { factor, slow_ns, normal_ns },
     )
 }

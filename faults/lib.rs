@@ -203,14 +203,13 @@ fn io_fault(
     kind: &'static str,
     detail: impl Into<String>,
     under: &Text,
-    effect: impl Into<IoEffect>,
+    effect: IoEffect,
 ) -> PerTargetFault<SelectedHosts> {
-    let effect = effect.into();
     let under = under.0.clone();
     per_target_fault(
         SelectedHosts,
         detail,
-        move |c, h| c.inject_io_effect(h, &under, effect),
+        move |c, h| c.inject_io_fault(h, &under, effect),
         |c, h| c.clear_io_fault(h),
     )
     .with_end_event(kind)

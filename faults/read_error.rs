@@ -10,7 +10,7 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 
 use crate::{format_of_path_phrase, io_fault};
 
@@ -29,5 +29,5 @@ pub const FAULT_DESCRIPTION: &str = "\
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
     let detail = format!(", {} of reads{}", show_ratio(p.share), format_of_path_phrase(&p.under));
-    io_fault("read_error", detail, &p.under, IoFaultKind::ReadError(p.share))
+    io_fault("read_error", detail, &p.under, IoEffect::ReadError(p.share))
 }

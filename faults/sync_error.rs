@@ -19,7 +19,7 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{self, Fault, IoEffect};
 use seed::internal::{FaultProperties, Onset};
 
 use crate::{format_of_path_phrase, io_fault};
@@ -52,10 +52,10 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
         format_of_path_phrase(&p.under),
         p.after.word()
     );
-    let fault_kind = match p.after {
-        AfterFailedFsync::MarkedClean => IoFaultKind::SyncErrorClean(p.share),
-        AfterFailedFsync::Reverted => IoFaultKind::SyncErrorReverts(p.share),
-        AfterFailedFsync::KeepsFailing => IoFaultKind::SyncErrorStays(p.share),
+    let after = match p.after {
+        AfterFailedFsync::MarkedClean => fault::AfterFailedFsync::Clean,
+        AfterFailedFsync::Reverted => fault::AfterFailedFsync::Reverted,
+        AfterFailedFsync::KeepsFailing => fault::AfterFailedFsync::KeepsFailing,
     };
-    io_fault("sync_error", detail, &p.under, fault_kind)
+    io_fault("sync_error", detail, &p.under, IoEffect::FsyncError(p.share, after))
 }

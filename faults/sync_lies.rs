@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 
 use crate::{format_of_path_phrase, io_fault};
 
@@ -37,5 +37,5 @@ pub const FAULT_DESCRIPTION: &str = "\
 pub fn make_fault(p: SyncLiesParams) -> impl Fault {
     let detail = format_of_path_phrase(&p.under).replacen(' ', ", ", 1);
     let delay = (!p.delay.is_zero()).then(|| nanos(p.delay));
-    io_fault("sync_lies", detail, &p.under, IoFaultKind::SyncLies(delay))
+    io_fault("sync_lies", detail, &p.under, IoEffect::FsyncLies(delay))
 }

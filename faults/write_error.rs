@@ -8,7 +8,7 @@
 //! for a full disk. Source: CORDS (Ganesan et al., FAST 2017).
 
 use host::unit::show_ratio;
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 use seed::internal::{FaultProperties, Onset};
 
 use crate::read_error::IoErrorParams;
@@ -20,5 +20,5 @@ pub const PROPERTIES: FaultProperties = FaultProperties::of(Onset::FailedWrite);
 
 pub fn make_fault(p: IoErrorParams) -> impl Fault {
     let detail = format!(", {} of writes{}", show_ratio(p.share), format_of_path_phrase(&p.under));
-    io_fault("write_error", detail, &p.under, IoFaultKind::WriteError(p.share))
+    io_fault("write_error", detail, &p.under, IoEffect::WriteError(p.share))
 }

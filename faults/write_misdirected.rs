@@ -12,7 +12,7 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
-use seed::fault::{Fault, IoFaultKind};
+use seed::fault::{Fault, IoEffect};
 
 use crate::{CorruptionOnset, format_to_path_phrase, io_fault};
 
@@ -39,6 +39,10 @@ pub fn make_fault(p: WriteMisdirectedParams) -> impl Fault {
         "write_misdirected",
         detail,
         &p.under,
-        IoFaultKind::Misdirect(p.share, p.shows.to_damage_visibility()),
+        IoEffect::StrayWrite {
+            share: p.share,
+            onset: p.shows.to_damage_visibility(),
+            is_misdirected: true,
+        },
     )
 }

@@ -10,7 +10,7 @@ use host::{Host, OpenMode};
 use proptest::prelude::*;
 use seed::outcome::Outcome;
 use seed::registry::Registry;
-use seed::run::{Options, run};
+use seed::run::{Hooks, Options, run_seed};
 
 use crate::bench::{
     self, IDLE_SCENARIO, TOY_CLASS, TestScenario, effect_count, faults_toml,
@@ -445,7 +445,7 @@ proptest! {
     fn saved_plan_replays_to_the_same_digest(seed in 0u64..10_000) {
         let (registry, _) = registry_with_log_writer(true);
         let scenario = DISK_SCENARIO.build(registry, &format!("{TWO_BAD_DISKS_TOML}{}", faults_toml("when=0ms..800ms", ALL_DISK_FAULTS)));
-        let sampled = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let sampled = run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         let again = replay_saved_plan(&scenario, registry, (&sampled, seed), 13);
         prop_assert_eq!(again.digest, sampled.digest);
         prop_assert_eq!(&again.violations, &sampled.violations);

@@ -6,7 +6,7 @@ use std::io::{Error, Result};
 
 use host::{Host, OpenMode};
 use seed::outcome::{FailureClass, Verdict};
-use seed::run::{Options, run};
+use seed::run::{Hooks, Options, run_seed};
 
 use crate::bench::{
     RETRY_HINT_SCENARIO, TOY_CLASS, TestScenario, fault_toml, ms, registry_with_node,
@@ -60,7 +60,7 @@ fn run_exiting_node(faults: &str, behaviour: BadReadReaction) -> (u64, u64, bool
     let registry = registry_with_node(move |host, _| exiting_node(host, behaviour));
     let durations_toml = "duration = \"3s\"\nsettle = \"300ms\"";
     let scenario = TestScenario { durations_toml, ..RETRY_HINT_SCENARIO }.build(registry, faults);
-    let outcome = run(&scenario, registry, &Options::seed(1)).unwrap();
+    let outcome = run_seed(&scenario, registry, &Options::seed(1), Hooks::default()).unwrap();
     let count = |name: &str| outcome.measures.iter().find(|m| m.name == name).unwrap().value;
     let failed = outcome.verdict == Verdict::Fail;
     assert_eq!(outcome.class, failed.then_some(FailureClass::Panic), "{:?}", outcome.violations);

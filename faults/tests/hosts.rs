@@ -71,7 +71,8 @@ fn rack_hosts_lose_power_and_restart_individually() {
         let (outcome, boots) = count_boots(&fault_toml("rack_power_loss", &two), seed);
         assert_eq!(boots, [2, 1, 2], "seed {seed}");
         let fired = &outcome.fired[0];
-        let hosts: BTreeSet<&str> = fired.survivors.iter().map(|(h, _)| h.as_str()).collect();
+        let hosts: BTreeSet<&str> =
+            fired.survivors.iter().flatten().map(|(h, _)| h.as_str()).collect();
         assert_eq!(hosts, BTreeSet::from(["n1", "n3"]), "the plan must record the data loss");
         records.insert(format!("{:?}", fired.survivors));
     }

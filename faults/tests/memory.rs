@@ -14,7 +14,7 @@ use seed::history::Trace;
 use seed::observe::{ObservedActivity, Observer, RunObservers};
 use seed::outcome::{Outcome, RunTraceLine};
 use seed::registry::Registry;
-use seed::run::{Options, run, run_observed};
+use seed::run::{Hooks, Options, run_seed};
 
 use crate::bench::{
     RETRY_HINT_SCENARIO, Recorder, TestScenario, clone_recorded, fault_toml, faults_toml, ms,
@@ -85,7 +85,7 @@ fn run_for_gc_and_oom_events(
     let events = Arc::new(Mutex::new(MemoryEvents::default()));
     let observers = RunObservers { observer: Some(events.clone()), ..RunObservers::default() };
     let scenario = scenario_with_overrides(constants).build(registry, faults);
-    run_observed(&scenario, registry, &Options::seed(1), observers).unwrap();
+    run_seed(&scenario, registry, &Options::seed(1), Hooks::observed(observers)).unwrap();
     std::mem::take(&mut events.lock().unwrap().0)
 }
 
@@ -412,7 +412,7 @@ proptest! {
         }
         let scenario = scenario_with_overrides(&constants).build(registry, &faults_toml("", STORM_FAULT_LINES));
         let sampled = run_expecting_pass(&scenario, registry, &Options::seed(seed));
-        let again = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let again = run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         prop_assert_eq!(&again.digest, &sampled.digest);
         let replayed = replay_saved_plan(&scenario, registry, (&sampled, seed), 1);
         prop_assert_eq!(replayed.digest, sampled.digest);

@@ -9,9 +9,9 @@ use kernel::internal::last_occurrence;
 use seed::Time;
 use seed::history::Trace;
 use seed::outcome::Outcome;
-use seed::plan::{Plan, When};
+use seed::plan::{Plan, Timing};
 use seed::registry::Registry;
-use seed::run::{Options, run};
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use crate::bench::{
@@ -52,7 +52,8 @@ fn event_trigger_reproduces_a_timed_fault() {
             let options = Options { plan: Some(plan), trace, ..Options::seed(seed) };
             run_expecting_pass(&scenario, registry, &options)
         };
-        let original = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let original =
+            run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         assert!(original.moments.is_empty(), "only a full trace records disk events");
         let traced = replay(original.plan(), Trace::Full);
         assert_eq!(traced.digest, original.digest, "tracing must not change the run");
@@ -60,7 +61,7 @@ fn event_trigger_reproduces_a_timed_fault() {
         let source = scenario.trigger_of(line).expect("the fault has a trigger");
         let when = last_occurrence(&traced, &source, line, LOAD_START_NS)
             .expect("a disk event precedes the fault");
-        let with = |when: When| {
+        let with = |when: Timing| {
             let mut plan = original.plan();
             plan.exact[0].when = Some(when);
             replay(plan, Trace::Off)
@@ -68,9 +69,11 @@ fn event_trigger_reproduces_a_timed_fault() {
         let waits = with(when.clone());
         assert_eq!(waits.fired[0].at, line.at, "{event}: {when:?}");
         assert_eq!(waits.digest, original.digest, "{event}: {when:?}");
-        let When::Event { word, on, nth, after } = when else { panic!("no event: {when:?}") };
-        assert_eq!((word.as_str(), on.as_ref()), (event, line.hosts.first()));
-        let next = with(When::Event { word, on, nth: nth + 1, after });
+        let Timing::Triggered { source, on, nth, after } = when else {
+            panic!("no event: {when:?}")
+        };
+        assert_eq!((source.to_string().as_str(), on.as_ref()), (event, line.hosts.first()));
+        let next = with(Timing::Triggered { source, on, nth: nth + 1, after });
         assert!(next.fired[0].at > line.at, "{event}");
     }
 }

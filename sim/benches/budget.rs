@@ -19,12 +19,11 @@ use std::time::Duration;
 use kernel::library::{Library, LoadError};
 use kernel::outcome::Verdict;
 use kernel::registry::{PropertyKind, Registry};
-use kernel::run::{Options, leak, run};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use kernel::scenario::Scenario;
-use rustix::time::{ClockId, clock_gettime};
-
 use programs::ProgramRow;
 use rows::{BENCH_ROWS, BenchRow};
+use rustix::time::{ClockId, clock_gettime};
 use table::SeedCost;
 
 const USAGE: &str = "\
@@ -68,7 +67,8 @@ impl BenchRunner {
     /// Runs seeds 1 to `seeds`. Returns their total numbers of messages, fsyncs and polls.
     fn run_seeds(&self, scenario: &Arc<Scenario>, seeds: u64) -> Result<[u64; 3], String> {
         (1..=seeds).try_fold([0; 3], |[messages, syncs, polls], seed| {
-            let outcome = run(scenario, self.registry, &Options::seed(seed))?;
+            let outcome =
+                run_seed(scenario, self.registry, &Options::seed(seed), Hooks::default())?;
             let metric = |name| outcome.measure(name).map_or(0, |measure| measure.value);
             Ok([messages + metric("frames"), syncs + metric("device_syncs"), polls + outcome.polls])
         })
@@ -133,7 +133,7 @@ impl BenchRunner {
 
     /// Runs seed 1. A run that does not pass may have ended early, and would seem cheap.
     fn run_passing_seed(&self, name: &str, scenario: &Arc<Scenario>) -> Result<(), String> {
-        match run(scenario, self.registry, &Options::seed(1))?.verdict {
+        match run_seed(scenario, self.registry, &Options::seed(1), Hooks::default())?.verdict {
             Verdict::Pass => Ok(()),
             _ => Err(format!("{name}: seed 1 does not pass; `wavetank run` shows why")),
         }
@@ -145,17 +145,16 @@ impl BenchRunner {
     /// phase. So the same run is repeated with `COST_MEASUREMENT_COPIES` copies of each check, or
     /// of each metric, and the cost is derived from the extra time.
     fn check_and_metric_overheads(&self, scenario: &Arc<Scenario>, seeds: u64) -> (f64, f64) {
-        let extra_checks = Scenario {
-            checks: vec![scenario.checks.clone(); COST_MEASUREMENT_COPIES].concat(),
-            ..Scenario::clone(scenario)
-        };
+        let mut extra_checks = Scenario::clone(scenario);
+        extra_checks.checks = vec![scenario.checks.clone(); COST_MEASUREMENT_COPIES].concat();
         let extra_checks = Arc::new(extra_checks);
         let extra_metrics = leak(registry_with_metric_copies(COST_MEASUREMENT_COPIES));
         let [mut usual_time, mut checks_time, mut metrics_time] = [Duration::ZERO; 3];
         for seed in 0..=seeds {
             let time_seed = |scenario: &Arc<Scenario>, registry: &'static Registry| {
                 let before = cpu_time();
-                let outcome = run(scenario, registry, &Options::seed(seed)).expect("runs");
+                let outcome = run_seed(scenario, registry, &Options::seed(seed), Hooks::default())
+                    .expect("runs");
                 (cpu_time() - before, outcome.digest)
             };
             let usual = time_seed(scenario, self.registry);

@@ -58,8 +58,7 @@ mod store;
 
 use seed::registry::CheckDefinition;
 
-/// Returns every check of the enabled features, in alphabetical order except that `group_settles`
-/// precedes `grid_*`.
+/// Returns every check of the enabled features, in alphabetical order.
 pub fn definitions() -> Vec<CheckDefinition> {
     let subjects = [
         generic::client::definitions(),
@@ -77,8 +76,7 @@ pub fn definitions() -> Vec<CheckDefinition> {
         grid::definitions(),
     ];
     let mut checks: Vec<CheckDefinition> = subjects.into_iter().flatten().collect();
-    // The order is visible in output, so this exception is kept for compatibility.
-    checks.sort_by_key(|check| if check.word == "group_settles" { "grid" } else { check.word });
+    checks.sort_by_key(|check| check.word);
     checks
 }
 

@@ -7,15 +7,15 @@ use kernel::check::{Check, CheckView, Finding, ObservedEvent};
 use kernel::evidence::CheckEvidence;
 use kernel::library::Library;
 use kernel::observe::RunObservers;
-use kernel::outcome::{OutcomeWithEvidence, Verdict};
+use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};
-use kernel::run::{Options, leak, run_with_evidence};
+use kernel::run::{Hooks, Options, leak, run_seed};
 
 use crate::program::{run_wavetank, scratch_dir};
 use crate::tank;
 
 /// Runs a server that prints nothing, and a client that never starts, with `check` as the only check.
-fn run_idle_cluster(registry: &'static Registry, check: &CheckDefinition) -> OutcomeWithEvidence {
+fn run_idle_cluster(registry: &'static Registry, check: &CheckDefinition) -> Outcome {
     let arguments = [None, Some("1s"), Some("50%"), Some("1MB"), Some("100")];
     let argument = arguments.into_iter().find(|argument| (check.make)(*argument).is_ok());
     let argument = argument.unwrap_or_else(|| panic!("{} needs another argument", check.word));
@@ -37,7 +37,7 @@ fn run_idle_cluster(registry: &'static Registry, check: &CheckDefinition) -> Out
     std::fs::write(&path, scenario).unwrap();
     let scenario = Library::discover(registry).load(path.to_str().unwrap(), &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|why| panic!("{text}: {why:?}")));
-    run_with_evidence(&scenario, registry, &Options::seed(0), RunObservers::default()).unwrap()
+    run_seed(&scenario, registry, &Options::seed(0), Hooks::default()).unwrap()
 }
 
 #[test]
@@ -48,7 +48,8 @@ fn no_check_holds_with_nothing_to_judge() {
     };
     let mut failing = Vec::new();
     for check in registry.checks.iter().filter(can_fail) {
-        let OutcomeWithEvidence { outcome, evidence, .. } = run_idle_cluster(registry, check);
+        let outcome = run_idle_cluster(registry, check);
+        let evidence = &outcome.evidence;
         let name = check.word;
         assert_eq!(evidence.compared_by_check.get(name), Some(&0), "{name} needs `compares!`");
         if outcome.verdict == Verdict::Fail {

@@ -9,7 +9,7 @@ use seed::doc::{Problem, TomlDoc};
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
 use seed::registry::{NoParams, Registry, define_node, define_workload};
-use seed::run::{Options, leak, run};
+use seed::run::{Hooks, Options, leak, run_seed};
 use seed::scenario::Scenario;
 use seed::workload::{Client, ClientFuture, RetryOverrides, Workload, WorkloadRun};
 
@@ -177,7 +177,7 @@ pub fn run_expecting_pass(
     registry: &'static Registry,
     options: &Options,
 ) -> Outcome {
-    let outcome = run(scenario, registry, options).unwrap();
+    let outcome = run_seed(scenario, registry, options, Hooks::default()).unwrap();
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.violations);
     outcome
 }
@@ -196,7 +196,13 @@ pub fn replay_saved_plan(
     let text = original.plan().to_toml();
     let plan = Plan::parse("kept.toml", &text, registry, 3).unwrap_or_else(|p| panic!("{p:?}"));
     assert!(plan.exact.len() >= min_entries, "{text}");
-    run(scenario, registry, &Options { plan: Some(plan), ..Options::seed(seed) }).unwrap()
+    run_seed(
+        scenario,
+        registry,
+        &Options { plan: Some(plan), ..Options::seed(seed) },
+        Hooks::default(),
+    )
+    .unwrap()
 }
 
 pub fn effect_count(outcome: &Outcome, kind: &str) -> u64 {

@@ -26,7 +26,7 @@ use broker::PartitionId;
 use broker::event::{BrokerEvent, RecordEvent, RecoveryEvent};
 use broker::internal::WriterId;
 use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
@@ -304,7 +304,7 @@ impl Check for AckedNeverLost {
                 partition.electable_replicas.on_distrusted(observed.host as i32 + 1);
             }
         }
-        self.is_reading_back |= starts_phase(observed, "read_back_begins");
+        self.is_reading_back |= starts_phase(observed, Phase::ReadBack);
         if let Some((partition_id, _)) = detect_history_reset(observed, view) {
             let (is_checked, why) = match observed.get() {
                 Some(BrokerEvent::Deleted { .. }) => (false, "its topic was deleted"),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker::event::BrokerEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
@@ -138,7 +138,7 @@ impl Check for BrokerMetrics {
             self.on_broker_event(observed.host, observed.at, event);
         } else if let Some(KernelEvent::Booted { boot }) = observed.get() {
             self.on_boot(observed.host, observed.at, *boot);
-        } else if starts_phase(observed, "load") || ends_load(observed, view) {
+        } else if starts_phase(observed, Phase::Load) || ends_load(observed, view) {
             let tasks = (0..view.node_count()).map(|host| view.spawned_task_count(host)).collect();
             self.record_task_counts(observed.at, tasks);
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use broker::PartitionId;
 use broker::event::{BrokerEvent, GroupEvent};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, TestMistakeKind};
 use seed::registry::CheckDefinition;
 
@@ -142,7 +142,7 @@ impl Check for CommitsNeverLost {
             self.acked_commits.retain(|(_, at), _| at != place);
             self.acked_at_fetch.retain(|(_, (_, at)), _| at != place);
         }
-        if starts_phase(observed, "read_back_begins") {
+        if starts_phase(observed, Phase::ReadBack) {
             self.begin_read_back();
         }
         let result = observed.get().map_or(Ok(()), |event| self.check_event(observed.host, event));

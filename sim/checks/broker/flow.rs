@@ -12,6 +12,7 @@ use broker::PartitionId;
 use broker::event::RecordEvent;
 use seed::Time;
 use seed::check::{CheckView, ObservedEvent};
+use seed::event::Phase;
 
 use crate::common::phase::{ends_load, starts_phase};
 
@@ -78,7 +79,7 @@ impl InFlightTracker {
                 self.on_completed(observed.at, &(place.clone(), *client, *first), false);
             }
             Some(_) => {}
-            None if starts_phase(observed, "load") => self.start_load_phase(observed.at),
+            None if starts_phase(observed, Phase::Load) => self.start_load_phase(observed.at),
             None if ends_load(observed, view) => self.end_load_phase(observed.at),
             None => {}
         }

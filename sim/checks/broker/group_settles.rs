@@ -12,7 +12,7 @@ use std::sync::Arc;
 use broker::PartitionId;
 use broker::event::GroupEvent;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
@@ -173,7 +173,7 @@ impl Check for GroupSettles {
     violation_code!("unsettled");
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
-        if starts_phase(observed, "heal") {
+        if starts_phase(observed, Phase::Heal) {
             self.on_heal();
         }
         observed.get().into_iter().for_each(|event| self.on_group_event(observed.host, event));

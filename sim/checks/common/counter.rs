@@ -4,7 +4,7 @@ use std::any::TypeId;
 
 use host::Event;
 use seed::check::{Check, CheckView, EventFilter, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 
 use crate::common::entry::reject_argument;
 use crate::common::phase::starts_phase;
@@ -49,7 +49,7 @@ pub(crate) fn event_count_check_except(
 
 impl<S: FnMut(&ObservedEvent<'_>) -> bool> EventCounter<S> {
     fn record(&mut self, observed: &ObservedEvent<'_>) {
-        self.has_final_fault_begun |= starts_phase(observed, "blackout");
+        self.has_final_fault_begun |= starts_phase(observed, Phase::FinalFault);
         self.count += u64::from(!self.has_final_fault_begun && (self.predicate)(observed));
     }
 }
@@ -99,7 +99,7 @@ pub(crate) mod tests {
     fn matches_are_counted_until_final_fault() {
         let matching = KernelEvent::Paused;
         let other = KernelEvent::StopAsked;
-        let final_fault = KernelEvent::Phase { name: "blackout" };
+        let final_fault = KernelEvent::Phase(Phase::FinalFault);
         let predicate =
             |observed: &ObservedEvent<'_>| matches!(observed.get(), Some(KernelEvent::Paused));
         assert_eq!(

@@ -5,7 +5,7 @@
 use events::HistoryEvent;
 use seed::Time;
 use seed::check::{CheckView, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
+use seed::event::{ClientEvent, KernelEvent, Phase};
 use seed::internal::ServiceEvent;
 
 use super::phase::starts_phase;
@@ -30,7 +30,7 @@ impl Masking {
             return;
         }
         self.has_unserved_client |= observed.get().is_some_and(ServiceEvent::is_certain_outage);
-        if starts_phase(observed, "blackout") {
+        if starts_phase(observed, Phase::FinalFault) {
             self.final_fault_at = Some(observed.at);
         }
         if self.final_fault_at.is_some() {

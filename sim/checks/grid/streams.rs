@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use grid::stream::TableLoaderEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::cut_off_metric;
@@ -107,7 +107,7 @@ impl Check for StreamerMetrics {
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         match observed.get() {
             Some(event) => self.record(observed.at, event),
-            None if starts_phase(observed, "load") => self.load_began_at = observed.at,
+            None if starts_phase(observed, Phase::Load) => self.load_began_at = observed.at,
             None => {}
         }
         Ok(())

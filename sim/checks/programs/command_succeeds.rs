@@ -15,7 +15,7 @@ use events::{HistoryEvent, ProgramEvent};
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::internal::{ControlResult, ControlRun, ServerReaction, ServiceEvent};
 use seed::registry::CheckDefinition;
@@ -151,7 +151,7 @@ impl Check for CommandSucceeds {
         self.availability.observe(observed);
         self.masking.observe(observed, view);
         self.observe_starts(observed);
-        self.is_reading_back |= starts_phase(observed, "read_back_begins");
+        self.is_reading_back |= starts_phase(observed, Phase::ReadBack);
         if !self.is_reading_back {
             self.observe_load(observed);
             return Ok(());

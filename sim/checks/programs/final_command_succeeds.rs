@@ -10,7 +10,7 @@ use events::HistoryEvent;
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, ViolationKind};
 use seed::internal::{ControlResult, ControlRun, ServiceEvent};
 use seed::registry::CheckDefinition;
@@ -48,8 +48,8 @@ impl Check for FinalCommandSucceeds {
 
     fn observe(&mut self, observed: &ObservedEvent<'_>, _: &CheckView<'_>) -> Result<(), Finding> {
         self.availability.observe(observed);
-        self.may_be_repaired |= starts_phase(observed, "new_clients");
-        self.is_reading_back |= starts_phase(observed, "read_back_begins");
+        self.may_be_repaired |= starts_phase(observed, Phase::NewClients);
+        self.is_reading_back |= starts_phase(observed, Phase::ReadBack);
         let success = match observed.get() {
             Some(HistoryEvent::Invoked { request, .. }) => (!request.is_read()).then_some(false),
             Some(

@@ -13,20 +13,19 @@ use std::collections::BTreeMap;
 use events::{HistoryEvent, ReplyEvent};
 use host::NoteKind;
 use host::unit::nanos;
+use sample::Sample;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
+use seed::event::{ClientEvent, KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, RunNote, ViolationKind};
 use seed::internal::{
-    ControlResult, ControlRun, INSPECTION_PHASE, ProbeStage, RENEWED_LOAD_PHASE, RenewedLoad,
-    ServiceEvent, format_seconds,
+    ControlResult, ControlRun, ProbeStage, RenewedLoad, ServiceEvent, format_seconds,
 };
 use seed::registry::CheckDefinition;
+use suspicion::{ErrorsAfterStart, QuietPeriod};
 
 use crate::common::entry::{define_liveness_check, make_without_argument};
 use crate::common::operation_log::{Ending, FinishedOperation, OperationLog};
-use sample::Sample;
-use suspicion::{ErrorsAfterStart, QuietPeriod};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "without faults no operation ends with a server error, a malformed reply or a dropped request, \
@@ -267,14 +266,12 @@ impl Check for ServiceHealthy {
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
         match observed.get() {
-            Some(KernelEvent::Phase { name: "load" | "new_clients" }) => self.is_judging = true,
-            Some(KernelEvent::Phase { name: INSPECTION_PHASE | "final_command" }) => {
+            Some(KernelEvent::Phase(Phase::Load | Phase::NewClients)) => self.is_judging = true,
+            Some(KernelEvent::Phase(Phase::Inspection | Phase::FinalCommand)) => {
                 self.is_judging = false
             }
-            Some(KernelEvent::Phase { name: "blackout" }) => self.is_after_final_fault = true,
-            Some(KernelEvent::Phase { name: RENEWED_LOAD_PHASE }) => {
-                self.renewed = Some(Vec::new())
-            }
+            Some(KernelEvent::Phase(Phase::FinalFault)) => self.is_after_final_fault = true,
+            Some(KernelEvent::Phase(Phase::RenewedLoad)) => self.renewed = Some(Vec::new()),
             _ => {}
         }
         self.is_service_down |= observed.get().is_some_and(ServiceEvent::is_certain_outage);

@@ -7,9 +7,9 @@ use host::NoteKind;
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
+use seed::event::{ClientEvent, KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::{INSPECTION_PHASE, format_seconds};
+use seed::internal::format_seconds;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -78,7 +78,7 @@ impl Check for Unchecked {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        if starts_phase(observed, INSPECTION_PHASE) {
+        if starts_phase(observed, Phase::Inspection) {
             self.note_before_inspection = self.uncontacted_hosts(view);
         }
         self.has_client_commands |=

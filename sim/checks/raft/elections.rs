@@ -30,6 +30,7 @@ use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
 use seed::event::KernelEvent;
+use seed::event::Phase;
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, cut_off_metric};
@@ -399,7 +400,7 @@ impl ElectionMetrics {
         self.is_cut_off_by_heal |= match observed.get() {
             // The election after a crash takes its course, unless it needs the rebooted nodes.
             // A boot takes time, so their own events come too late to be recognised here.
-            Some(KernelEvent::Phase { name: "heal" }) if is_leaderless => {
+            Some(KernelEvent::Phase(Phase::Heal)) if is_leaderless => {
                 let is_down = |node: &usize| !view.is_live(*node) && !view.has_completed_job(*node);
                 self.booted_by_heal = (0..view.node_count()).filter(is_down).collect();
                 self.leadership.lacks_majority(view.node_count(), &self.booted_by_heal)

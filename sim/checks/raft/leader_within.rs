@@ -12,7 +12,7 @@ use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_liveness_check, parse_positive_argument};
@@ -125,7 +125,7 @@ impl Check for LeaderWithin {
         observed: &ObservedEvent<'_>,
         view: &CheckView<'_>,
     ) -> Result<(), Finding> {
-        if starts_phase(observed, "heal") {
+        if starts_phase(observed, Phase::Heal) {
             self.wait_tracker.healed_at = Some(observed.at);
         }
         self.reports_leaders |= observed.get::<RaftEvent>().is_some()

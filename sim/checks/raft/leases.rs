@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::registry::CheckDefinition;
 
 use crate::common::cut_off::{LAST_INSTANT_NS, UnresolvedFaults, cut_off_metric};
@@ -147,7 +147,7 @@ impl Check for LeaseGapMetrics {
         let end = |host, lease: &ReportedLease| expiry_in_virtual_time(view, host, lease);
         self.faults_since_extension.observe(observed);
         self.record(observed.at, observed, end);
-        if starts_phase(observed, "heal") {
+        if starts_phase(observed, Phase::Heal) {
             self.is_cut_off = self.faults_since_extension.remain_at(observed.at)
                 || self
                     .gaps

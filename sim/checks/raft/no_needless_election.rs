@@ -14,7 +14,7 @@ use std::time::Duration;
 use host::unit::{nanos, parse_duration, show_millis};
 use raft_driver::event::RaftEvent;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
-use seed::event::KernelEvent;
+use seed::event::{KernelEvent, Phase};
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_invariant;
@@ -53,7 +53,7 @@ impl NoNeedlessElection {
         observed: &ObservedEvent<'_>,
         disturbed: impl Fn() -> bool,
     ) -> Result<(), Finding> {
-        self.is_after_final_fault |= starts_phase(observed, "blackout");
+        self.is_after_final_fault |= starts_phase(observed, Phase::FinalFault);
         self.grace_period.restart_if_disturbed(observed);
         let Some(transition) = self.leadership.record(observed) else { return Ok(()) };
         self.role_change_count += u64::from(observed.get::<KernelEvent>().is_none());
@@ -165,7 +165,7 @@ mod tests {
             false,
         )
         .unwrap();
-        let final_fault = KernelEvent::Phase { name: "blackout" };
+        let final_fault = KernelEvent::Phase(Phase::FinalFault);
         run_check_on_events(
             &[(200, 0, &ELECTED_EVENT), (4_000, 0, &final_fault), (9_000, 1, &CANDIDATE_EVENT)],
             false,

@@ -76,7 +76,6 @@ enum CliCommand {
     /// Compare the figures in published reports with simulated results.
     Reproduce(reproduce::ReproduceArgs),
     /// Regenerate results/, or check that it is up to date.
-    #[command(alias = "bless")]
     UpdateResults(update_results::UpdateResultsArgs),
     /// Measure the CPU cost of node operations on this machine.
     Calibrate(calibrate::CalibrateArgs),

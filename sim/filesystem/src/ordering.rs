@@ -22,7 +22,7 @@ host::settings! {
         Posix = "posix",
     }
 
-    /// The rules that a file system follows. Unlike the released [`CrashModel`], it can grow.
+    /// The rules that a file system follows. A program can have only a [`CrashModel`].
     pub enum PersistenceModel {
         /// The default of Rust nodes. Only an fsync makes anything durable. Of the rest, a prefix of
         /// each file's changes and a prefix of the directory operations survive.

@@ -14,7 +14,6 @@ use runner::changes::RunOverrides;
 use runner::error::Error;
 use runner::explanation::{Explainer, ExplanationBudget};
 use runner::files::write_atomically;
-use runner::internal::{run_seed_attached, run_seed_with_evidence};
 use runner::loss_cause::add_power_loss_note_until;
 use runner::replay::save_shrunk_plan;
 use runner::search::AimedRun;
@@ -25,8 +24,8 @@ use seed::evidence::RunNote;
 use seed::history::Trace;
 use seed::internal::format_seconds;
 use seed::observe::RunObservers;
-use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
-use seed::run::Options;
+use seed::outcome::{Outcome, exit};
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 use testkit::protocol::TestResult;
 use testkit::spec::Invocation;
@@ -119,13 +118,18 @@ impl Test {
 
     /// Runs a seed without reporting it.
     pub fn outcome_of(&self, seed: &str) -> Result<Outcome, Error> {
-        Ok(self.execute(&self.run_of_seed(seed)?)?.outcome)
+        Ok(self.execute(&self.run_of_seed(seed)?)?)
     }
 
-    fn execute(&self, run: &Run) -> Result<OutcomeWithEvidence, Error> {
-        run_seed_with_evidence(&self.session, &run.scenario, &run.options, "").map_err(|error| {
-            Error::new(error.exit_code, format!("{}\n  rerun      {}", error.message, run.command))
-        })
+    fn execute(&self, run: &Run) -> Result<Outcome, Error> {
+        run_seed(&run.scenario, self.session.registry, &run.options, Hooks::default())
+            .map_err(Error::from)
+            .map_err(|error| {
+                Error::new(
+                    error.exit_code,
+                    format!("{}\n  rerun      {}", error.message, run.command),
+                )
+            })
     }
 
     pub fn replay_seed(&self, seed: &str) -> Result<TestResult, Error> {
@@ -196,8 +200,13 @@ impl Test {
         let control = Arc::<WipeControl>::default();
         let observers = RunObservers::default();
         // A correct service may do anything here, even something that is not supported.
-        let run = run_seed_attached(&self.session, &scenario, &options, observers, control.clone());
-        let has_passed = run.is_ok_and(|run| !run.outcome.failed());
+        let run = run_seed(
+            &scenario,
+            self.session.registry,
+            &options,
+            Hooks::observed(observers).attach(control.clone()),
+        );
+        let has_passed = run.is_ok_and(|run| !run.failed());
         Ok(if has_passed { control.result() } else { WipeResult::NothingSurvived })
     }
 
@@ -209,7 +218,7 @@ impl Test {
         text += &format!("seed {seed} is not deterministic. {advice}\n");
         run.options.trace = Trace::Full;
         let events = || -> Result<Vec<String>, Error> {
-            let trace = self.execute(&run)?.outcome.trace;
+            let trace = self.execute(&run)?.trace;
             Ok(trace.iter().map(|it| format!("{} ns  {} {}", it.at, it.host, it.text)).collect())
         };
         text += &match events()?.iter().zip(&events()?).find(|(one, other)| one != other) {
@@ -226,7 +235,7 @@ impl Test {
             self.execute(run)?;
         }
         let mut plain = self.execute(run)?;
-        let budget = self.budget_for(run, &plain.outcome);
+        let budget = self.budget_for(run, &plain);
         plain.evidence.notes.extend(run.loss_in_smallest_plan.clone());
         let explainer = Explainer {
             session: &self.session,
@@ -249,37 +258,40 @@ impl Test {
         let mut files = RunOutputFiles::open(Some(&path), None, None)?;
         let observers = RunObservers { observer: files.observer(), reached_ns: None };
         let options = &Options { trace: Trace::Short, ..options.clone() };
-        let mut shown =
-            run_seed_attached(&self.session, scenario, options, observers, Arc::new(RecordOutput))?;
+        let mut shown = run_seed(
+            scenario,
+            self.session.registry,
+            options,
+            Hooks::observed(observers).attach(Arc::new(RecordOutput)),
+        )?;
         files.finish(&mut shown);
         shown.evidence.notes.clone_from(&plain.evidence.notes);
         let series = shown.series.to_series();
         let report = RunReport {
             findings: &findings,
-            evidence: &shown.evidence,
             series: Some(&series),
             breakdown: shown.breakdown.as_ref(),
             digest_visibility: DigestVisibility::Masked,
             metric_filter: MetricFilter::Listed,
             test_command: Some(command),
-            ..RunReport::new(&self.session, &self.invocation.name, scenario, &shown.outcome)
+            ..RunReport::new(&self.session, &self.invocation.name, scenario, &shown)
         };
         report::terminal::defer_error(files.write_html_report(&report));
         let mut text = format!("{}  report     {}\n", report.render(), path.display());
-        let output = printed_lines(&shown.outcome);
+        let output = printed_lines(&shown);
         if !output.is_empty() {
             let path = path.with_extension("log");
             report::terminal::defer_error(write_atomically(&path, &output));
             text += &format!("  output     {}\n", path.display());
         }
-        Ok(if plain.outcome.exit_code() == exit::OK { Ok(text) } else { Err(text) })
+        Ok(if plain.exit_code() == exit::OK { Ok(text) } else { Err(text) })
     }
 
     /// Returns nothing if the run has neither planned faults nor runs of clients to leave out.
     fn shrink(&self, run: &mut Run) -> Result<Option<(String, ShrinkResult)>, Error> {
         let Run { scenario, options, .. } = &*run;
         let started_at = Instant::now();
-        let outcome = run_seed_with_evidence(&self.session, scenario, options, "")?.outcome;
+        let outcome = run_seed(scenario, self.session.registry, options, Hooks::default())?;
         let can_shrink =
             !outcome.fired.is_empty() || self.session.registry.workload("clients").is_some();
         let Some(failure) = FailureIdentity::of(&outcome, scenario).filter(|_| can_shrink) else {

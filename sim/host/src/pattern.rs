@@ -25,6 +25,14 @@ impl LinePattern {
     }
 }
 
+impl PartialEq for LinePattern {
+    fn eq(&self, other: &LinePattern) -> bool {
+        self.show() == other.show()
+    }
+}
+
+impl Eq for LinePattern {}
+
 impl Setting for LinePattern {
     const KIND: &'static str = "pattern";
 

@@ -3,7 +3,7 @@
 use kernel::cause::CauseSearchResult;
 use kernel::internal::{Lapse, OperationShares, Quantity, RunSeries};
 use kernel::origin::RunProvenance;
-use kernel::outcome::{OutcomeWithEvidence, exit};
+use kernel::outcome::{Outcome, exit};
 use kernel::replay::ReplayComparison;
 use kernel::result::SeedResult;
 use kernel::scenario::Scenario;
@@ -76,8 +76,8 @@ struct WhyJson<'a> {
 /// The run as one line of JSON.
 pub fn render_json(
     scenario: &Scenario,
-    run: &OutcomeWithEvidence,
-    fix: Option<&OutcomeWithEvidence>,
+    run: &Outcome,
+    fix: Option<&Outcome>,
     replay: Option<&ReplayComparison>,
     extras: JsonExtras<'_>,
 ) -> String {
@@ -112,7 +112,7 @@ pub fn render_json(
             resources: resource_use(breakdown, series),
             lapses: &breakdown.lapses,
             omitted_lapses: breakdown.omitted_lapses,
-            cause: extras.cause.map(|it| cause::to_json(it, &run.outcome)),
+            cause: extras.cause.map(|it| cause::to_json(it, &run)),
         }),
     })
 }

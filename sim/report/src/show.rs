@@ -86,5 +86,11 @@ fn planned_fault_cells(fault: &PlannedFault) -> Vec<String> {
     };
     let params: Vec<String> =
         fault.params.iter().map(|(k, v)| format!("{k} {}", humanise_units(v))).collect();
-    table_row([&fault.kind, &fault.on.show(), &fault.when.show(), &lasts, &params.join(", ")])
+    table_row([
+        &fault.kind,
+        &fault.on.show(),
+        &fault.timing.to_string(),
+        &lasts,
+        &params.join(", "),
+    ])
 }

@@ -8,7 +8,7 @@ use host::text::shell_quote;
 use kernel::check::FinalFault;
 use kernel::error::Error;
 use kernel::outcome::{FailureClass, Outcome};
-use kernel::plan::{FiredFault, LatencyJitterMode, When};
+use kernel::plan::{FiredFault, LatencyJitterMode, Timing};
 use kernel::replay::SavedPlan;
 use kernel::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
 use serde::Serialize;
@@ -168,11 +168,11 @@ fn shrunk_fault_cells(fault: &FiredFault, boot: u64, labels: &HostLabels) -> Vec
     let mut cells = fault_table_cells(fault);
     cells[2] = labels.label_all(&cells[2]);
     if fault.trigger.is_empty() {
-        cells[3] = When::At(fault.at.saturating_sub(boot)).show();
+        cells[3] = Timing::<u64>::At(fault.at.saturating_sub(boot)).to_string();
     }
     if let Some(when) = &fault.when {
         cells[0] = String::new();
-        cells[3] = when.show();
+        cells[3] = when.to_string();
     }
     cells
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use host::settings::Setting;
-use seed::internal::{Aim, with_sites};
+use seed::internal::Aim;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +57,7 @@ impl AimedRun {
         scenario: &Scenario,
         number: u64,
     ) -> (Arc<Scenario>, u64) {
-        let scenario = with_sites(scenario, aimed.map(|run| &run.aim));
+        let scenario = scenario.with_sites(aimed.map(|run| &run.aim));
         (Arc::new(scenario), aimed.map_or(number, AimedRun::seed))
     }
 }

@@ -13,7 +13,6 @@ mod roles;
 mod search;
 mod variation;
 
-pub use crate::anchored_plan::AnchoredPlan;
 pub use record::anchor_failure;
 pub use replay::PlanSearch;
 pub use search::SearchReport;

@@ -4,9 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use seed::doc::EffectiveSetting;
-use seed::internal::{
-    MeasuredCosts, StoredCosts, charges_computation, costs_of_run, costs_path, with_costs,
-};
+use seed::internal::{MeasuredCosts, StoredCosts};
 use seed::outcome::exit;
 use seed::scenario::Scenario;
 
@@ -51,13 +49,13 @@ pub(crate) fn attach_stored_costs(scenario: Scenario, warn: fn(&str)) -> Result<
     let hides_key =
         |it: &&EffectiveSetting| it.key.rsplit_once('.').is_some_and(|it| it.1 == COSTS_KEY);
     let hiding = || scenario.effective.iter().find(hides_key);
-    if let Some(setting) = charges_computation(&scenario).then(hiding).flatten() {
+    if let Some(setting) = scenario.charges_computation().then(hiding).flatten() {
         return Err(Error::invalid_data(format!(
             "{}: rename `{}`; with charged computation, `--set {COSTS_KEY}` names the measured costs",
             setting.origin, setting.key
         )));
     }
-    let Some(path) = costs_path(&scenario) else { return Ok(scenario) };
+    let Some(path) = scenario.costs_path() else { return Ok(scenario) };
     let stored = read_file(Path::new(&path))?;
     if stored.inputs != inputs_hash(&scenario) {
         warn(&format!(
@@ -65,7 +63,7 @@ pub(crate) fn attach_stored_costs(scenario: Scenario, warn: fn(&str)) -> Result<
         ));
         return Ok(scenario);
     }
-    Ok(with_costs(&scenario, stored.costs))
+    Ok(scenario.with_costs(stored.costs))
 }
 
 /// Saves the costs of a recent run of `scenario`, if it has charged computation. Returns their file:
@@ -76,13 +74,13 @@ pub fn save_costs_in(
     seed: u64,
     digest: &str,
 ) -> Result<Option<PathBuf>, Error> {
-    let costs = costs_of_run(scenario, seed, digest).filter(|costs| !costs.is_empty());
+    let costs = scenario.costs_of_run(seed, digest).filter(|costs| !costs.is_empty());
     let Some(costs) = costs else { return Ok(None) };
     let has_them = |path: &PathBuf| {
         read_file(path)
             .is_ok_and(|file| file.costs.contains(&costs) && file.inputs == inputs_hash(scenario))
     };
-    if let Some(path) = costs_path(scenario).map(PathBuf::from).filter(has_them) {
+    if let Some(path) = scenario.costs_path().map(PathBuf::from).filter(has_them) {
         return Ok(Some(path));
     }
     // The name depends on the contents, so no later run replaces a file that a command has printed.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use seed::check::FinalFault;
 use seed::history::Trace;
 use seed::internal::final_fault_of;
-use seed::outcome::{OutcomeWithEvidence, Verdict, Violation};
+use seed::outcome::{Outcome, Verdict, Violation};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -31,7 +31,7 @@ pub struct FinalFaultDiagnosis {
 }
 
 /// A function that runs a seed. The caller supplies it so that it can show progress.
-pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<OutcomeWithEvidence, Error>;
+pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Outcome, Error>;
 
 /// Replays `run`, a run of `scenario_name` with `overrides`, without its final fault. Returns `None`
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
@@ -39,24 +39,24 @@ pub fn replay_without_final_fault(
     session: &Session,
     scenario_name: &str,
     overrides: &RunOverrides,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
     examine: RunSeedFn<'_>,
 ) -> Result<Option<FinalFaultDiagnosis>, Error> {
     let is_final = run.evidence.violation_operations.iter().any(|op| op.blamed && op.is_final);
-    if !is_final || run.outcome.class.is_none() {
+    if !is_final || run.class.is_none() {
         return Ok(None);
     }
     let original = session.load_scenario(scenario_name, &overrides.settings)?;
-    let final_fault = final_fault_of(&original, run.outcome.seed);
+    let final_fault = final_fault_of(&original, run.seed);
     if !matches!(final_fault, FinalFault::PowerLoss | FinalFault::Crash) {
         return Ok(None);
     }
     let mut sets = overrides.settings.clone();
     sets.push(("check.final_fault".to_string(), "none".to_string()));
     let scenario = session.load_scenario(scenario_name, &sets)?;
-    let options = session.run_options(&scenario, Some(run.outcome.seed), overrides, Trace::Off)?;
-    let replay = examine(&scenario, &options)?.outcome;
-    let check = run.outcome.violations.first().map(|violation| &violation.check);
+    let options = session.run_options(&scenario, Some(run.seed), overrides, Trace::Off)?;
+    let replay = examine(&scenario, &options)?;
+    let check = run.violations.first().map(|violation| &violation.check);
     let violation_without_fault = replay.violations.into_iter().find(|v| Some(&v.check) == check);
     Ok(Some(FinalFaultDiagnosis {
         final_fault,
@@ -84,15 +84,15 @@ pub fn replay_with_longer_settle(
     session: &Session,
     scenario_name: &str,
     overrides: &RunOverrides,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
     examine: RunSeedFn<'_>,
 ) -> Result<Option<TimeoutDiagnosis>, Error> {
     const FACTOR: u32 = 6;
     const SETTLE_MIN: Duration = Duration::from_secs(120);
     const SETTLE_MAX: Duration = Duration::from_secs(3600);
-    let has_timed_out = |run: &OutcomeWithEvidence| {
+    let has_timed_out = |run: &Outcome| {
         let kind = run.evidence.violation_kind.as_ref();
-        run.outcome.class.is_some() && kind.is_some_and(|kind| kind.was_retried)
+        run.class.is_some() && kind.is_some_and(|kind| kind.was_retried)
     };
     if !has_timed_out(run) {
         return Ok(None);
@@ -105,11 +105,11 @@ pub fn replay_with_longer_settle(
     let mut sets = overrides.settings.clone();
     sets.push(("settle".to_string(), host::unit::show_duration(settle)));
     let scenario = session.load_scenario(scenario_name, &sets)?;
-    let options = session.run_options(&scenario, Some(run.outcome.seed), overrides, Trace::Off)?;
+    let options = session.run_options(&scenario, Some(run.seed), overrides, Trace::Off)?;
     let replay = examine(&scenario, &options)?;
     Ok(Some(TimeoutDiagnosis {
         settle,
-        verdict: replay.outcome.verdict,
+        verdict: replay.verdict,
         timed_out_again: has_timed_out(&replay),
     }))
 }

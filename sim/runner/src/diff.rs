@@ -11,12 +11,11 @@ use std::sync::Arc;
 
 use seed::digest::DigestEntry;
 use seed::internal::TimeBreakdown;
-use seed::outcome::{OutcomeWithEvidence, exit};
-use seed::run::Options;
+use seed::outcome::{Outcome, exit};
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use crate::error::Error;
-use crate::internal::{run_seed, run_seed_with_breakdown};
 use crate::session::Session;
 use crate::verify::{DivergencePoint, RunFingerprint, compare, find_divergence};
 
@@ -54,9 +53,9 @@ pub fn diff_runs(session: &Session, a: DiffSide, b: DiffSide) -> Result<DiffResu
     let mut window = 0..u64::MAX;
     let mut breakdowns = None;
     if let (Some(a), Some(b)) = (a.run_untraced(session)?, b.run_untraced(session)?) {
-        let [first, second] = [&a, &b].map(|run| RunFingerprint::from(&run.outcome));
+        let [first, second] = [&a, &b].map(RunFingerprint::from);
         let Some(difference) = compare(&first, &second) else {
-            let entry_counts = [a.outcome.events, b.outcome.events];
+            let entry_counts = [a.events, b.events];
             return Ok(DiffResult { entry_counts, divergence: None, breakdowns });
         };
         window = difference.window;
@@ -73,10 +72,10 @@ pub fn diff_runs(session: &Session, a: DiffSide, b: DiffSide) -> Result<DiffResu
 
 impl DiffSide {
     /// Runs the seed without recording entries. Returns `None` for a recorded run.
-    fn run_untraced(&self, session: &Session) -> Result<Option<OutcomeWithEvidence>, Error> {
+    fn run_untraced(&self, session: &Session) -> Result<Option<Outcome>, Error> {
         let DiffSide::Seed(scenario, options) = self else { return Ok(None) };
         let options = Options { window: 0..0, ..(**options).clone() };
-        run_seed_with_breakdown(session, scenario, &options).map(Some)
+        Ok(Some(run_seed(scenario, session.registry, &options, Hooks::with_breakdown())?))
     }
 
     /// Returns the entries in `window` (all entries, for a recorded run) and the run's total number
@@ -89,7 +88,7 @@ impl DiffSide {
         match self {
             DiffSide::Seed(scenario, options) => {
                 let options = Options { window, ..*options };
-                let outcome = run_seed(session, &scenario, &options, "")?;
+                let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
                 Ok((outcome.entries, outcome.events))
             }
             DiffSide::Recorded(entries) => {

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use host::text::ReadError;
 use seed::doc::Problem;
-use seed::internal::RunError;
 use seed::outcome::exit;
+use seed::run::RunError;
 
 use crate::library::LoadError;
 
@@ -43,7 +43,7 @@ impl Error {
 
     /// An error for a run that produced no outcome, because its input is invalid or the simulator
     /// itself failed.
-    pub(crate) fn of_run(context: &str, error: &RunError) -> Error {
+    pub fn of_run(context: &str, error: &RunError) -> Error {
         let separator = if context.is_empty() { "" } else { ": " };
         Error::new(run_error_exit_code(error), format!("{context}{separator}{error}"))
     }
@@ -69,6 +69,12 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+impl From<RunError> for Error {
+    fn from(error: RunError) -> Error {
+        Error::of_run("", &error)
+    }
+}
 
 impl From<ReadError> for Error {
     fn from(error: ReadError) -> Error {

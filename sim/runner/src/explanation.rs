@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use seed::evidence::NoteKind;
-use seed::outcome::OutcomeWithEvidence;
+use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -88,15 +88,11 @@ pub struct Explainer<'a> {
 
 impl Explainer<'_> {
     /// Replays `run` until the budget is spent, and adds notes to it.
-    pub fn explain(
-        &self,
-        run: &mut OutcomeWithEvidence,
-        budget: ExplanationBudget,
-    ) -> Result<Findings, Error> {
+    pub fn explain(&self, run: &mut Outcome, budget: ExplanationBudget) -> Result<Findings, Error> {
         let Explainer { session, scenario, options, .. } = *self;
         let stop = &|| budget.is_spent();
         let mut findings = Findings::default();
-        let Some(violation) = run.outcome.class.and(run.outcome.violations.first()) else {
+        let Some(violation) = run.class.and(run.violations.first()) else {
             // A scenario may expect its violation, and a program's report still has the cause.
             add_power_loss_note_until(session, scenario, options, run, stop)?;
             return Ok(findings);
@@ -133,15 +129,15 @@ impl Explainer<'_> {
     /// A replay that `stop` cancels is an error.
     fn diagnose(
         &self,
-        run: &OutcomeWithEvidence,
-        fault_free: Option<&OutcomeWithEvidence>,
+        run: &Outcome,
+        fault_free: Option<&Outcome>,
         may_need_faults: bool,
         stop: &dyn Fn() -> bool,
     ) -> Result<Option<Diagnosis>, Error> {
         let Explainer { session, name, overrides, .. } = *self;
         let replay = |scenario: &Arc<Scenario>, options: &Options| {
             let replay = run_until(scenario, session.registry, options, stop);
-            let replay = replay.map_err(|error| Error::of_run("", &error))?;
+            let replay = replay?;
             replay.ok_or_else(|| Error::usage("the replay was cancelled"))
         };
         // Without faults, a slow service is the only cause that a replay can still reveal.
@@ -160,7 +156,7 @@ impl Explainer<'_> {
             return Ok(None);
         }
         // If the final fault was the only one, the replay without it has been made.
-        let had_only_final_fault = run.outcome.fired.iter().all(|fault| fault.hosts.is_empty())
+        let had_only_final_fault = run.fired.iter().all(|fault| fault.hosts.is_empty())
             && !seed::internal::cuts_off_minority(self.scenario, self.options.seed);
         let replay = |scenario: &Arc<Scenario>, options: &Options| {
             let made = fault_free.filter(|_| had_only_final_fault);

@@ -12,7 +12,6 @@ pub(crate) use files::{
     external_programs_hash, find_user_command, images_and_executables_hash, initial_files_contain,
     input_mounts, is_hidden_from_programs,
 };
-use seed::internal::{node_settings, workload_settings};
 use seed::registry::Params;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
@@ -32,7 +31,7 @@ fn has_command(params: &Params) -> bool {
 
 /// Whether any node runs from a container image. Such an application takes seconds to start.
 pub fn has_images(scenario: &Scenario) -> bool {
-    node_settings(scenario).iter().any(has_image)
+    scenario.node_settings().iter().any(has_image)
 }
 
 /// Returns whether any node or client of the scenario is an external program.
@@ -43,11 +42,11 @@ pub fn has_external_programs(scenario: &Scenario) -> bool {
 /// Returns the names of the hosts that run an external program: nodes first, then clients.
 pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     let mut hosts = Vec::new();
-    if node_settings(scenario).iter().any(has_command) {
+    if scenario.node_settings().iter().any(has_command) {
         hosts.extend((1..=scenario.cluster.hosts).map(|number| format!("n{number}")));
     }
     let mut first_client = 1;
-    for (workload, params) in scenario.workloads.iter().zip(workload_settings(scenario)) {
+    for (workload, params) in scenario.workloads.iter().zip(scenario.workload_settings()) {
         let clients = first_client..first_client + workload.clients();
         first_client = clients.end;
         if params.iter().any(has_command) {

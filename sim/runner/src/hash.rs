@@ -1,6 +1,5 @@
 //! Hashes of the inputs that results depend on: files, scenarios and this executable.
 
-use std::fmt::Debug;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -8,6 +7,7 @@ use std::sync::OnceLock;
 
 use seed::digest::Digest;
 use seed::history::Trace;
+use seed::plan::Plan;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -43,29 +43,18 @@ pub(crate) fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool
 }
 
 /// A hash of everything that a run reads besides its seed: the scenario's values, the plan and the
-/// options.
+/// options. Stored studies are found by it, so it must not change for a seed's default options.
 pub fn inputs_hash(scenario: &Scenario, options: &Options) -> String {
     let mut digest = scenario_digest(scenario, |_| true);
     let Options { weave, plants, mute, plan, branch, explore, .. } = options;
     let covers = if options.trace == Trace::Short { " coverage" } else { "" };
-    let plan = plan_text(plan);
-    let changed = format!("{weave} {plants:?} {mute:?} {plan} {branch:?} {explore:?}{covers}");
+    let plan = plan.as_ref().map(Plan::to_toml);
+    let changed = format!("{weave} {plants:?} {mute:?} {plan:?} {branch:?} {explore:?}{covers}");
     digest.add(|b| b.extend_from_slice(changed.as_bytes()));
-    if let Some(date) = seed::internal::derived_date(scenario) {
+    if let Some(date) = scenario.derived_date {
         digest.add(|b| b.extend_from_slice(&date.unix_seconds().to_le_bytes()));
     }
     digest.hex()[..16].to_string()
-}
-
-/// The `Debug` text of a plan, with the struct names that it had when stored sweeps hashed it.
-fn plan_text(plan: &impl Debug) -> String {
-    const STORED_NAMES: [(&str, &str); 4] = [
-        ("PlannedFault {", "Drawn {"),
-        ("FiredFault {", "Fired {"),
-        ("FaultRecurrence {", "Each {"),
-        ("ExpectedOutcome {", "Expect {"),
-    ];
-    STORED_NAMES.iter().fold(format!("{plan:?}"), |text, (now, stored)| text.replace(now, stored))
 }
 
 static CACHED_EXECUTABLE_HASH: OnceLock<String> = OnceLock::new();
@@ -102,45 +91,5 @@ pub(crate) fn file_hash(path: &Path) -> io::Result<String> {
             return Ok(digest.hex());
         }
         digest.add(|b| b.extend_from_slice(&buffer[..n]));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use seed::branch::Branch;
-    use seed::model::files::Survivor;
-    use seed::plan::{
-        ExpectedOutcome, FaultRecurrence, FiredFault, Plan, PlannedFault, Selector, When,
-    };
-
-    use super::*;
-
-    #[test]
-    fn hashed_plan_keeps_the_released_struct_names() {
-        let survivor = Survivor { path: String::new(), dirty_bytes: 0, kept_bytes: 0 };
-        let plan = Plan {
-            drawn: vec![PlannedFault {
-                kind: String::new(),
-                params: Default::default(),
-                on: Selector::Leader,
-                when: When::At(0),
-                lasts: 0,
-                origin: (0, 0),
-                each: Some(FaultRecurrence { times: 1, after: (0, 0) }),
-            }],
-            exact: vec![FiredFault {
-                survivors: vec![(String::new(), vec![survivor])],
-                ..FiredFault::default()
-            }],
-            branch: Some(Branch { at: 0, number: 0 }),
-            expect: Some(ExpectedOutcome::default()),
-            ..Plan::default()
-        };
-        let text = plan_text(&plan);
-        let names: Vec<&str> = text
-            .match_indices(" { ")
-            .filter_map(|(at, _)| text[..at].rsplit([' ', '(', '[']).next())
-            .collect();
-        assert_eq!(names, ["Plan", "Drawn", "Each", "Fired", "Survivor", "Branch", "Expect"]);
     }
 }

@@ -7,17 +7,16 @@ mod needed_faults;
 
 use std::sync::{Arc, Mutex};
 
-use seed::history::Trace;
-use seed::internal::{Cancellation, FinalLoss, try_run_until};
-use seed::observe::RunObservers;
-use seed::outcome::{OutcomeWithEvidence, RunTraceLine};
-use seed::plan::{FiredFault, Plan};
-use seed::run::Options;
-use seed::scenario::Scenario;
-
 pub use causal_chain::{CausalChain, DisturbedMessage, MessageFate};
 pub(crate) use fault_free::{is_same_failure, replay_without_faults};
 pub use needed_faults::{NeededFaults, find_needed_faults};
+use seed::history::Trace;
+use seed::internal::Cancellation;
+use seed::observe::RunObservers;
+use seed::outcome::{Outcome, RunTraceLine};
+use seed::plan::{FiredFault, Plan};
+use seed::run::{Hooks, Options, run_seed};
+use seed::scenario::Scenario;
 
 use crate::external_programs::has_external_programs;
 use crate::parallel::{ShouldStopFn, lock_ignoring_poison};
@@ -42,28 +41,28 @@ pub(crate) fn trace_in_detail(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
     stop: ShouldStopFn<'_>,
 ) -> Option<DetailedTrace> {
-    if has_external_programs(scenario) || run.outcome.events > TRACED_EVENTS_MAX {
+    if has_external_programs(scenario) || run.events > TRACED_EVENTS_MAX {
         return None;
     }
-    let violation = run.outcome.class.and(run.outcome.violations.first())?;
+    let violation = run.class.and(run.violations.first())?;
     let until_ns = run.evidence.failed_at(violation.at_ns);
     let recorder = Arc::new(Mutex::new(causal_chain::CauseRecorder::until(until_ns)));
     let observers = RunObservers { observer: Some(recorder.clone()), reached_ns: None };
     let options = Options { trace: Trace::Full, window: 0..0, ..options.clone() };
     let until = Cancellation::when(stop);
-    let replay = try_run_until(scenario, session.registry, &options, observers, None, until);
-    let replay = replay.ok()?.outcome;
+    let replay =
+        run_seed(scenario, session.registry, &options, Hooks::observed(observers).until(until));
+    let replay = replay.ok()?;
     let chain = lock_ignoring_poison(&recorder).chain();
-    (replay.digest == run.outcome.digest).then_some(DetailedTrace { lines: replay.trace, chain })
+    (replay.digest == run.digest).then_some(DetailedTrace { lines: replay.trace, chain })
 }
 
 /// The options for an untraced replay that has only the `faults` of the run with `options`.
 pub(crate) fn with_only_faults(options: &Options, faults: Vec<FiredFault>) -> Options {
-    let mut plan =
+    let plan =
         Plan { drawn: Vec::new(), exact: faults, ..options.plan.clone().unwrap_or_default() };
-    options.plan.as_ref().and_then(FinalLoss::of_plan).unwrap_or_default().record_in(&mut plan);
     Options { plan: Some(plan), trace: Trace::Off, window: 0..0, ..options.clone() }
 }

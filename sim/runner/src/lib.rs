@@ -17,7 +17,6 @@ pub mod world {
 }
 
 mod aimed_run;
-mod anchored_plan;
 pub mod branch;
 mod builder;
 #[cfg(feature = "full")]

@@ -26,11 +26,10 @@ use std::path::{Path, PathBuf};
 
 use host::settings::suggest_spelling;
 use host::text::{self, ReadError, is_toml};
-
 pub use incidents::IncidentEntry;
 use seed::doc::{LocatedValue, Problem, RawValue, SettingsReader, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
-use seed::scenario::{FULL_SCALE_TABLE, Scenario, translate_legacy_key};
+use seed::scenario::{FULL_SCALE_TABLE, Scenario};
 use suites::SUITES_DIR;
 
 use crate::builder::{Table, join_words};
@@ -131,7 +130,6 @@ impl Library {
         dir: &str,
         builtin: &[EmbeddedFile],
     ) -> BTreeMap<String, Option<PathBuf>> {
-        let is_reports = dir == self.reports_dir_name();
         let Some(dir) = self.subdirectory(dir) else {
             return builtin_files(builtin, dir).map(|(name, _)| (name.to_string(), None)).collect();
         };
@@ -142,15 +140,7 @@ impl Library {
         let mut paths: Vec<PathBuf> = paths.collect();
         // Sort lowercase `.toml` last, because the last path for a name wins.
         paths.sort_by_key(|path| (path.extension().is_some_and(|e| e == "toml"), path.clone()));
-        // In the released version, report files were named by number.
-        let canonical_name = |stem: String| match is_reports {
-            true => self.registry.lookup_published_report(&stem).0.to_string(),
-            false => stem,
-        };
-        paths
-            .into_iter()
-            .filter_map(|path| Some((canonical_name(stem(&path)?), Some(path))))
-            .collect()
+        paths.into_iter().filter_map(|path| Some((stem(&path)?, Some(path)))).collect()
     }
 
     fn names_in(&self, dir: &str, builtin: &[EmbeddedFile]) -> Vec<String> {
@@ -164,13 +154,13 @@ impl Library {
 
     /// Returns the names of all published reports that have a layout.
     pub fn published_report_names(&self) -> Vec<String> {
-        self.names_in(self.reports_dir_name(), &self.registry.documents)
+        self.names_in("reports", &self.registry.documents)
     }
 
     /// Returns the file name and text of a report's layout.
     pub fn report_layout_text(&self, name: &str) -> Result<(String, String), LoadError> {
         self.read_named(
-            self.reports_dir_name(),
+            "reports",
             &self.registry.documents,
             self.registry.lookup_published_report(name).0,
         )
@@ -179,11 +169,6 @@ impl Library {
     /// The title of a report; `None` if its file cannot be read.
     pub fn report_title(&self, name: &str) -> Option<String> {
         read_title(self.report_layout_text(name))
-    }
-
-    /// The name of the reports directory, which may still be the legacy `documents`.
-    fn reports_dir_name(&self) -> &'static str {
-        if self.subdirectory("documents").is_some() { "documents" } else { "reports" }
     }
 
     /// The title of a scenario; `None` if its file cannot be read.
@@ -556,9 +541,7 @@ const LISTED_KEYS_MAX: usize = 8;
 
 /// Resolves a `--set` key to a full key: an exact match, the `value` of a profile constant, or the
 /// only key with that suffix.
-fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError> {
-    let current_name = translate_legacy_key(given);
-    let key = current_name.as_str();
+fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, ScenarioError> {
     let constant = format!("{key}.value");
     if let Some(exact) = known.iter().find(|k| **k == key || **k == constant) {
         return Ok((*exact).to_string());
@@ -587,7 +570,7 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
         [] if (1..=LISTED_KEYS_MAX).contains(&children.len()) => {
             let keys = children.join(", ");
             let text = format!("`{key}` is a table, not a value; set one of its keys: {keys}");
-            Err(ScenarioError::AmbiguousKey { key: given.to_string(), text })
+            Err(ScenarioError::AmbiguousKey { key: key.to_string(), text })
         }
         [] => {
             let last =
@@ -596,7 +579,7 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
             let all = known.iter().copied().chain(lasts.iter().map(String::as_str));
             let unknown = unknown_name_error("key", key, all);
             let text = format!("{unknown} (`show` lists all keys)");
-            Err(ScenarioError::UnknownKey { key: given.to_string(), text })
+            Err(ScenarioError::UnknownKey { key: key.to_string(), text })
         }
         many => {
             let listed: Vec<&str> = many.iter().take(LISTED_KEYS_MAX).map(|k| **k).collect();
@@ -604,7 +587,7 @@ fn resolve_set_key(given: &str, known: &[&str]) -> Result<String, ScenarioError>
             if many.len() > listed.len() {
                 text += &format!(" ({} keys match; `show` lists all keys)", many.len());
             }
-            Err(ScenarioError::AmbiguousKey { key: given.to_string(), text })
+            Err(ScenarioError::AmbiguousKey { key: key.to_string(), text })
         }
     }
 }

@@ -13,10 +13,10 @@ use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
 use seed::branch::Branch;
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
-use seed::internal::{Cancellation, Onset, RunError, format_seconds, try_run_until};
-use seed::outcome::{FailureClass, OutcomeWithEvidence};
+use seed::internal::{Cancellation, Onset, format_seconds};
+use seed::outcome::{FailureClass, Outcome};
 use seed::plan::FiredFault;
-use seed::run::Options;
+use seed::run::{Hooks, Options, RunError, run_seed};
 use seed::scenario::Scenario;
 
 use crate::error::Error;
@@ -80,7 +80,7 @@ pub fn add_power_loss_note(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
-    run: &mut OutcomeWithEvidence,
+    run: &mut Outcome,
 ) -> Result<(), Error> {
     let deadline = Instant::now() + REDUCTION_TIME_MAX;
     add_power_loss_note_until(session, scenario, options, run, &|| Instant::now() >= deadline)
@@ -92,46 +92,39 @@ pub fn add_power_loss_note_until(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
-    run: &mut OutcomeWithEvidence,
+    run: &mut Outcome,
     stop: &dyn Fn() -> bool,
 ) -> Result<(), Error> {
-    let Some(violation) = run.outcome.violations.first() else { return Ok(()) };
+    let Some(violation) = run.violations.first() else { return Ok(()) };
     let runs_programs = crate::program_hosts(scenario).first().is_some_and(|host| host == "n1");
     let has_linux_files =
         runs_programs || session.registry.runs_unmodified_code(&scenario.cluster.node.0);
     // A scenario of Rust nodes that expects the violation does not ask for its cause.
-    if !runs_programs && run.outcome.class.is_none() {
+    if !runs_programs && run.class.is_none() {
         return Ok(());
     }
     let options = Options { trace: Trace::Off, window: 0..0, ..options.clone() };
     // With another loss, a node may compute for ever. The result is `None` once the time is up.
-    let replay = |options: &Options,
-                  probe: Arc<Probe>|
-     -> Result<Option<OutcomeWithEvidence>, Error> {
+    let replay = |options: &Options, probe: Arc<Probe>| -> Result<Option<Outcome>, Error> {
         let until = Cancellation::when(stop);
         let registry = session.registry;
-        match try_run_until(scenario, registry, options, Default::default(), Some(probe), until) {
+        match run_seed(scenario, registry, options, Hooks::default().attach(probe).until(until)) {
             Ok(run) => Ok(Some(run)),
             Err(RunError::Cancelled { .. }) => Ok(None),
             Err(error) => Err(Error::of_run("", &error)),
         }
     };
-    let fails_check = |run: &OutcomeWithEvidence| {
-        run.outcome.violations.first().is_some_and(|it| it.check == violation.check)
-    };
+    let fails_check =
+        |run: &Outcome| run.violations.first().is_some_and(|it| it.check == violation.check);
     let fails = |options: &Options, probe: Probe| -> Result<Option<bool>, Error> {
         Ok(replay(options, Arc::new(probe))?.as_ref().map(fails_check))
     };
     let keeping_faults = |is_kept: &dyn Fn(&FiredFault) -> bool| {
-        with_only_faults(
-            &options,
-            run.outcome.fired.iter().filter(|it| is_kept(it)).cloned().collect(),
-        )
+        with_only_faults(&options, run.fired.iter().filter(|it| is_kept(it)).cloned().collect())
     };
     let fails_fsync =
         |kind: &str| session.registry.fault_properties(kind).onset == Onset::FailedFsync;
-    let had_failed_fsync =
-        run.outcome.faults.iter().any(|it| fails_fsync(&it.kind) && it.effects > 0);
+    let had_failed_fsync = run.faults.iter().any(|it| fails_fsync(&it.kind) && it.effects > 0);
     if has_linux_files
         && had_failed_fsync
         && fails(&keeping_faults(&|it| !fails_fsync(&it.kind)), Probe::default())? == Some(false)
@@ -155,7 +148,7 @@ pub fn add_power_loss_note_until(
     let fails_with =
         |options: &Options, number: usize, loss: &Loss| fails(options, forcing(number, loss));
     // Lost data seldom causes a hang, and one replay in which nothing is lost rules out all losses.
-    if run.outcome.class == Some(FailureClass::Liveness)
+    if run.class == Some(FailureClass::Liveness)
         && fails_with(&options, 0, &Loss::default())? != Some(false)
     {
         return Ok(());
@@ -169,7 +162,7 @@ pub fn add_power_loss_note_until(
     };
 
     let probe = Arc::new(Probe { records: true, ..Probe::default() });
-    if replay(&options, probe.clone())?.is_none_or(|it| it.outcome.digest != run.outcome.digest) {
+    if replay(&options, probe.clone())?.is_none_or(|it| it.digest != run.digest) {
         return Ok(());
     }
     let power_losses = std::mem::take(&mut probe.observed().power_losses);
@@ -184,7 +177,7 @@ pub fn add_power_loss_note_until(
             continue;
         }
         let is_later = |at: u64| power_loss.at_ns < at && at < violated_at;
-        let has_later_faults = run.outcome.fired.iter().any(|fault| is_later(fault.at));
+        let has_later_faults = run.fired.iter().any(|fault| is_later(fault.at));
         let mut confirming = options.clone();
         // Replays of programs are too slow for more continuations, and a branch cannot get another.
         let is_cause = if !runs_programs && options.branch.is_none() {
@@ -204,9 +197,9 @@ pub fn add_power_loss_note_until(
         let mut is_complete = true;
         // The note should be about the read that the report shows. After an earlier loss, the load
         // goes differently in each replay, so any read must do.
-        let is_final = power_loss.at_ns >= run.load_began_ns + run.outcome.load_ns;
+        let is_final = power_loss.at_ns >= run.load_began_ns + run.load_ns;
         let shown_read = blamed_operation(run).filter(|_| is_final && !has_later_faults);
-        let is_same = |other: OutcomeWithEvidence| {
+        let is_same = |other: Outcome| {
             fails_check(&other) && (shown_read.is_none() || blamed_operation(&other) == shown_read)
         };
         let explanation = reducer.explain_final_loss(&power_loss.loss, |loss| {
@@ -247,7 +240,7 @@ pub fn add_power_loss_note_until(
 }
 
 /// The request and the response that a run's violation is about.
-fn blamed_operation(run: &OutcomeWithEvidence) -> Option<&str> {
+fn blamed_operation(run: &Outcome) -> Option<&str> {
     run.evidence.violation_operations.iter().find(|it| it.blamed).map(|it| it.text.as_str())
 }
 

@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use files::UsedFiles;
 use host::settings::Setting;
-use seed::internal::{StartDate, derived_date};
+use seed::internal::StartDate;
 use seed::scenario::Scenario;
 use serde::Serialize;
 
@@ -21,7 +22,6 @@ use crate::external_programs::{FilesReadCursor, external_programs_hash, has_exte
 use crate::files::write_atomically;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
 use crate::program_files::{ProgramFiles, State};
-use files::UsedFiles;
 
 /// The first line of the file that accompanies a list of failed seeds, in each format. Format 2 has
 /// the inputs after the scenario's hash.
@@ -64,7 +64,7 @@ pub struct RunProvenance {
 /// The inputs of a run of `scenario` that are known before it starts.
 pub(crate) fn current_inputs(scenario: &Scenario) -> BTreeMap<String, String> {
     let mut inputs = BTreeMap::new();
-    inputs.extend(derived_date(scenario).map(|date| (DATE.into(), date.show())));
+    inputs.extend(scenario.derived_date.map(|date| (DATE.into(), date.show())));
     #[cfg(feature = "full")]
     if has_external_programs(scenario) {
         let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use seed::internal::{Cancellation, RunError, try_run_until};
-use seed::outcome::{Outcome, OutcomeWithEvidence};
+use seed::internal::Cancellation;
+use seed::outcome::Outcome;
 use seed::registry::Registry;
-use seed::run::Options;
+use seed::run::{Hooks, Options, RunError, run_seed};
 use seed::scenario::Scenario;
 
 use crate::error::Error;
@@ -92,9 +92,9 @@ pub(crate) fn run_until(
     registry: &'static Registry,
     options: &Options,
     stop: &dyn Fn() -> bool,
-) -> Result<Option<OutcomeWithEvidence>, RunError> {
+) -> Result<Option<Outcome>, RunError> {
     let cancellation = Cancellation::when(stop);
-    match try_run_until(scenario, registry, options, Default::default(), None, cancellation) {
+    match run_seed(scenario, registry, options, Hooks::default().until(cancellation)) {
         Err(RunError::Cancelled { .. }) => Ok(None),
         run => run.map(Some),
     }
@@ -108,17 +108,6 @@ pub fn run_scenarios_parallel(
     stop: ShouldStopFn<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BTreeMap<usize, Outcome>, Error> {
-    let runs = run_scenarios_with_evidence(session, requests, stop, progress)?;
-    Ok(runs.into_iter().map(|(index, run)| (index, run.outcome)).collect())
-}
-
-/// Like [`run_scenarios_parallel`], with everything that the runs have recorded.
-pub(crate) fn run_scenarios_with_evidence(
-    session: &Session,
-    requests: &[(&Arc<Scenario>, Options)],
-    stop: ShouldStopFn<'_>,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<BTreeMap<usize, OutcomeWithEvidence>, Error> {
     let mut done = BTreeMap::new();
     let mut failed = 0;
     let run_one = |i: usize| {
@@ -129,7 +118,7 @@ pub(crate) fn run_scenarios_with_evidence(
     progress(0, 0);
     parallel_for_each(requests.len(), jobs_or_cpu_count(None), stop, run_one, |i, outcome| {
         let Some(outcome) = outcome else { return };
-        failed += u64::from(outcome.as_ref().is_ok_and(|run| run.outcome.failed()));
+        failed += u64::from(outcome.as_ref().is_ok_and(|run| run.failed()));
         done.insert(i, outcome);
         progress(done.len() as u64, failed);
     });

@@ -34,7 +34,8 @@ pub fn exact_replay_plan(
         })
         .transpose()?;
     let Plan { mask, sky, load, .. } = options.plan.clone().unwrap_or_default();
-    Ok(Plan { mask, sky, load, branch: options.branch, expect, ..outcome.plan() })
+    let final_loss = outcome.final_loss.clone();
+    Ok(Plan { mask, sky, load, final_loss, branch: options.branch, expect, ..outcome.plan() })
 }
 
 fn build_expect_table(
@@ -45,7 +46,7 @@ fn build_expect_table(
     digest: &str,
 ) -> Result<ExpectedOutcome, Error> {
     // A plan tests later versions of a program too, so it must not keep the costs of this one.
-    let has_costs = seed::internal::charges_computation(scenario);
+    let has_costs = scenario.charges_computation();
     let settings = overrides.settings.iter().filter(|(key, _)| !has_costs || key != COSTS_KEY);
     let mut envelope = saved_plans::current_dependency_hashes(root, scenario)?;
     envelope.extend(RunProvenance::of_runs_so_far(scenario).to_envelope_entry());
@@ -101,7 +102,7 @@ pub fn save_plan_or_divert(
         path = saved_plans::choose_plan_path(root, &plan, elsewhere)?;
     }
     let file = std::path::absolute(root.join(&path)).map_err(|error| Error::io(&path, &error))?;
-    write_atomically(&file, &plan.to_toml_with_anchors(result.anchors.as_ref()))?;
+    write_atomically(&file, &plan.to_toml())?;
     overrides.plan_path = Some(relative_to_cwd(&file).into());
     Ok(SavedPlan { path, replay_options: overrides })
 }

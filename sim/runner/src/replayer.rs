@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use host::backend::Attachment;
-use seed::internal::{Cancellation, RunError, try_run_until};
-use seed::outcome::OutcomeWithEvidence;
+use seed::internal::Cancellation;
+use seed::outcome::Outcome;
 use seed::registry::Registry;
-use seed::run::Options;
+use seed::run::{Hooks, Options, RunError, run_seed};
 use seed::scenario::Scenario;
 
 use crate::external_programs::has_external_programs;
@@ -48,11 +48,7 @@ impl<'a> Replayer<'a> {
         self.work.load(Ordering::Relaxed)
     }
 
-    pub fn run(
-        &self,
-        scenario: &Arc<Scenario>,
-        options: &Options,
-    ) -> Result<OutcomeWithEvidence, RunError> {
+    pub fn run(&self, scenario: &Arc<Scenario>, options: &Options) -> Result<Outcome, RunError> {
         self.run_attached(scenario, options, None)
     }
 
@@ -61,13 +57,17 @@ impl<'a> Replayer<'a> {
         scenario: &Arc<Scenario>,
         options: &Options,
         attachment: Option<Attachment>,
-    ) -> Result<OutcomeWithEvidence, RunError> {
+    ) -> Result<Outcome, RunError> {
         let started_at = Instant::now();
         let is_over = || started_at.elapsed() >= self.run_timeout || (self.stop)();
         let until = Cancellation::when(&is_over);
-        let run =
-            try_run_until(scenario, self.registry, options, Default::default(), attachment, until)?;
-        self.work.fetch_add(work_of(run.outcome.polls, run.syscalls), Ordering::Relaxed);
+        let run = run_seed(
+            scenario,
+            self.registry,
+            options,
+            Hooks { attachment: attachment, ..Hooks::default() }.until(until),
+        )?;
+        self.work.fetch_add(work_of(run.polls, run.syscalls), Ordering::Relaxed);
         Ok(run)
     }
 }

@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 
 use host::internal::computation::COMPUTATION_WORK;
 use seed::evidence::{
-    CheckEvidence, FirstFailure, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
+    FirstFailure, NoteKind, RunNote, TestMistake, ViolationKind, ViolationOperation,
 };
 use seed::internal::{Death, DeathCause, LoadActivity, PROGRAM_EXIT_KIND, ReachedSite};
 use seed::outcome::{
-    Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, OutcomeWithEvidence,
-    SymptomResult, Verdict, Violation,
+    Excuse, FailureClass, FaultTally, IneffectiveFault, Outcome, SymptomResult, Verdict, Violation,
 };
 use serde::{Deserialize, Serialize};
 
@@ -175,7 +174,8 @@ impl SeedNote {
 }
 
 /// Returns the notes that a run reports. Hints and refusals only explain a run that did not pass.
-pub fn reported_notes<'a>(outcome: &Outcome, evidence: &'a CheckEvidence) -> Vec<&'a RunNote> {
+pub fn reported_notes(outcome: &Outcome) -> Vec<&RunNote> {
+    let evidence = &outcome.evidence;
     let is_reported = |note: &&RunNote| {
         outcome.failed() || !matches!(note.kind, NoteKind::Hint | NoteKind::Refusal)
     };
@@ -237,8 +237,8 @@ pub struct BranchTotals {
 
 impl SeedResult {
     /// The result of a run.
-    pub fn of(run: &OutcomeWithEvidence) -> SeedResult {
-        let outcome = &run.outcome;
+    pub fn of(run: &Outcome) -> SeedResult {
+        let outcome = &run;
         let evidence = &run.evidence;
         let metrics = || outcome.measures.iter();
         let sometimes =
@@ -270,7 +270,7 @@ impl SeedResult {
             undecided: outcome.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
-            notes: reported_notes(outcome, evidence).into_iter().map(SeedNote::of).collect(),
+            notes: reported_notes(outcome).into_iter().map(SeedNote::of).collect(),
             activity: run.activity,
             syscalls: run.syscalls,
             sites: run.sites.clone(),

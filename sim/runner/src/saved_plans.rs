@@ -35,21 +35,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use host::text;
-use host::text::shell_quote;
+use host::text::{self, shell_quote};
 use seed::digest::Digest;
 use seed::doc::{SettingsReader, TomlDoc};
 use seed::history::Trace;
-use seed::internal::RunError;
-use seed::outcome::{Outcome, OutcomeWithEvidence, exit};
+use seed::outcome::{Outcome, exit};
 use seed::plan::{ExpectedOutcome, Plan};
-use seed::run::Options;
+use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
 use serde::{Serialize, Serializer};
 
-use crate::anchored::{
-    AnchoredPlan, AnchoredSearch, Anchors, SearchOutcome, SearchReport, anchor_failure,
-};
+use crate::anchored::{AnchoredSearch, Anchors, SearchOutcome, SearchReport, anchor_failure};
 use crate::changes::{RunOverrides, split_setting};
 use crate::error::{Error, worst_exit_code};
 use crate::external_programs::{external_programs_hash, has_external_programs};
@@ -161,10 +157,10 @@ pub(crate) fn replay_saved_plans_with(
 ) -> Result<Vec<PlanReplayReport>, Error> {
     let root = session.project_root();
     let (files, mut replayed) = ownership::find_plans(session, scenario_name, scenario);
-    let load = |file: &PathBuf| session.load_anchored_plan(&root.join(file), scenario);
+    let load = |file: &PathBuf| session.load_plan(&root.join(file), scenario);
     let plans: Vec<_> = files.iter().map(load).collect();
     let unanchored = plans.iter().flatten().filter(|it| it.anchors.is_none());
-    let failures = unanchored.filter_map(|it| it.plan.expect.as_ref());
+    let failures = unanchored.filter_map(|it| it.expect.as_ref());
     let real_failure_plan_count = failures.filter(|expect| expect.plants.is_empty()).count() as u64;
     let policy = PlanReplaySettings { real_failure_plan_count, ..settings };
     for (index, (file, plan)) in (0..).zip(files.into_iter().zip(plans)) {
@@ -173,7 +169,7 @@ pub(crate) fn replay_saved_plans_with(
             continue;
         }
         let run = plan.and_then(|plan| {
-            let expect = plan.plan.expect.clone();
+            let expect = plan.expect.clone();
             expect
                 .map(|expect| {
                     replay_saved_plan(session, scenario_name, file.clone(), plan, &expect, policy)
@@ -314,7 +310,7 @@ impl PlanReplayer<'_> {
         let is_late = || started.elapsed() >= self.timeout;
         let run = run_until(&self.scenario, self.session.registry, &options, &is_late)
             .map_err(|why| Error::invalid_at(self.plan_path, why))?;
-        run.map(|run| run.outcome).ok_or_else(|| self.timeout_error())
+        run.map(|run| run).ok_or_else(|| self.timeout_error())
     }
 
     fn timeout_error(&self) -> Error {
@@ -334,11 +330,11 @@ impl PlanReplayer<'_> {
         settings: PlanReplaySettings<'_>,
     ) -> Result<Option<(SearchOutcome, SearchReport)>, Error> {
         // Varied runs meet other bugs too. A known one must not turn the test of a fixed one red.
-        let is_excused = |replayer: &Replayer<'_>, options: &Options, run: &OutcomeWithEvidence| {
+        let is_excused = |replayer: &Replayer<'_>, options: &Options, run: &Outcome| {
             if !settings.known.is_some_and(|it| it.excuses_kind_of(&SeedResult::of(run))) {
                 return Ok(false);
             }
-            if !self.is_expected_failure(&run.outcome) {
+            if !self.is_expected_failure(&run) {
                 return Ok(true);
             }
             // Whether another cause is new is left to the seeds. One run is too little to tell.
@@ -414,7 +410,7 @@ fn replay_saved_plan(
     session: &Session,
     scenario_name: &str,
     file: PathBuf,
-    AnchoredPlan { mut plan, mut anchors }: AnchoredPlan,
+    mut plan: Plan,
     expected_failure: &ExpectedOutcome,
     policy: PlanReplaySettings<'_>,
 ) -> Result<PlanReplayReport, Error> {
@@ -430,6 +426,8 @@ fn replay_saved_plan(
     let scenario = session
         .load_scenario(scenario_name, &overrides.settings)
         .map_err(|why| Error::invalid_at(&file, why))?;
+    // The replays may change the faults to which these refer.
+    let anchors = plan.anchors.take();
     let seed = plan.seed.or(Some(0));
     let options = session.run_options(&scenario, seed, &overrides, Trace::Off);
     let options = options.map_err(|why| Error::invalid_at(&file, why))?;
@@ -499,20 +497,10 @@ fn replay_saved_plan(
         plan = Plan { expect, ..replayer.options.plan.clone().unwrap_or(plan) };
         if anchors.is_some() {
             let PlanReplayer { scenario, options, .. } = &replayer;
-            let found = anchor_failure(
-                scenario,
-                session.registry,
-                options,
-                plan.clone(),
-                policy.jobs,
-                &|| false,
-            );
-            anchors = found.anchors;
+            plan =
+                anchor_failure(scenario, session.registry, options, plan, policy.jobs, &|| false);
         }
-        write_atomically(
-            &session.project_root().join(&file),
-            &plan.to_toml_with_anchors(anchors.as_ref()),
-        )?;
+        write_atomically(&session.project_root().join(&file), &plan.to_toml())?;
     }
     let check = match (status, failed) {
         (PlanReplayStatus::FailsOtherwise, Some(kind)) => kind.check,
@@ -601,8 +589,7 @@ pub fn current_dependency_hashes(
     let programs = external_programs_hash(scenario).unwrap_or_default();
     let subject = ownership::subject_hash(scenario);
     // A renewed certificate moves the date, and so makes it another run.
-    let date = seed::internal::derived_date(scenario)
-        .map(|date| ("date", date.unix_seconds().to_string()));
+    let date = scenario.derived_date.map(|date| ("date", date.unix_seconds().to_string()));
     let RunProvenance { version, build, scenario, .. } = RunProvenance::current(scenario);
     let nodes = if sources.is_empty() { build.clone() } else { hash(&sources)? + &programs };
     let parts = [

@@ -14,7 +14,6 @@ use seed::registry::Registry;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
-use crate::anchored_plan::AnchoredPlan;
 use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::costs::{attach_stored_costs, save_costs_in};
@@ -76,14 +75,7 @@ impl Session {
             state.unwrap_or_else(std::env::temp_dir).join("wavetank")
         };
 
-        // The released version stored state in `./target`. Keep using it if it exists, so that
-        // sweeps can resume.
-        let legacy = || Some(PathBuf::from("target")).filter(|dir| dir.join(subdir).is_dir());
-        configured_state_dir()
-            .or_else(project)
-            .or_else(legacy)
-            .unwrap_or_else(user_state)
-            .join(subdir)
+        configured_state_dir().or_else(project).unwrap_or_else(user_state).join(subdir)
     }
 
     /// Loads a scenario by name or path, and applies the `--set` values to it.
@@ -156,26 +148,16 @@ impl Session {
 
     /// Reads a plan file. It is an error if the plan names a different scenario.
     pub fn load_plan(&self, path: &Path, scenario: &Scenario) -> Result<Plan, Error> {
-        self.load_anchored_plan(path, scenario).map(|it| it.plan)
-    }
-
-    /// Like [`Session::load_plan`], with the plan's anchors.
-    #[doc(hidden)]
-    pub fn load_anchored_plan(
-        &self,
-        path: &Path,
-        scenario: &Scenario,
-    ) -> Result<AnchoredPlan, Error> {
         let name = path.display().to_string();
         let text = text::read_text_file(path)?;
-        let plan = Plan::parse_with_anchors(&name, &text, self.registry, scenario.cluster.hosts);
-        let (plan, anchors) = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
+        let plan = Plan::parse(&name, &text, self.registry, scenario.cluster.hosts);
+        let plan = plan.map_err(|p| Error::invalid_data(join_problems(&p)))?;
         match &plan.scenario {
             Some(of) if *of != scenario.name => Err(Error::invalid_data(format!(
                 "{name}: plan.scenario: the plan is for scenario `{of}`, not `{}`",
                 scenario.name
             ))),
-            _ => Ok(AnchoredPlan { plan, anchors }),
+            _ => Ok(plan),
         }
     }
 

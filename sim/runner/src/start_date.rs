@@ -6,13 +6,13 @@ mod search;
 
 use std::cmp::Reverse;
 
-use seed::internal::{StartDate, node_settings, with_derived_date, workload_settings};
+use certificates::Validity;
+use search::Found;
+use seed::internal::StartDate;
 use seed::registry::Registry;
 use seed::scenario::Scenario;
 
 use crate::external_programs::has_external_programs;
-use certificates::Validity;
-use search::Found;
 pub(crate) use search::checkout_of;
 
 const DAY_SECONDS: u64 = 86_400;
@@ -31,7 +31,7 @@ pub(crate) fn derive(scenario: Scenario, registry: &Registry) -> Scenario {
     let mut found = Found::default();
     if has_external_programs(&scenario) {
         let hosts =
-            node_settings(&scenario).into_iter().chain(workload_settings(&scenario).concat());
+            scenario.node_settings().into_iter().chain(scenario.workload_settings().concat());
         hosts.for_each(|settings| found.add_program(&settings));
     } else if registry.home() != Registry::default().home() {
         // Our own nodes have no TLS, but those of a user or a `Sim` may.
@@ -47,11 +47,10 @@ pub(crate) fn derive_from_command(scenario: Scenario, words: &[String]) -> Scena
     apply(scenario, found)
 }
 
-fn apply(scenario: Scenario, found: Found) -> Scenario {
-    match choose(&found.named, &found.nearby) {
-        Some(seconds) => with_derived_date(&scenario, StartDate::from_unix_seconds(seconds)),
-        None => scenario,
-    }
+fn apply(mut scenario: Scenario, found: Found) -> Scenario {
+    let chosen = choose(&found.named, &found.nearby).map(StartDate::from_unix_seconds);
+    scenario.derived_date = chosen.or(scenario.derived_date);
+    scenario
 }
 
 /// A time at which the most important certificate is valid, and as many of the next as can be. Those

@@ -99,18 +99,14 @@ impl TourScenarios {
             let trace = if runs.is_empty() { first_trace } else { Trace::Off };
             runs.push((scenario, Options { trace, ..Options::seed(seed) }));
         }
-        let outcomes = parallel::run_scenarios_with_evidence(session, &runs, stop, progress)?;
+        let outcomes = parallel::run_scenarios_parallel(session, &runs, stop, progress)?;
         if outcomes.len() < runs.len() {
             return Ok(None);
         }
         let mut outcomes = outcomes.into_values();
         let mut next = |scenario: &Arc<Scenario>| {
             let run = outcomes.next().expect("one outcome per scenario");
-            TourRun {
-                scenario: scenario.clone(),
-                outcome: run.outcome,
-                series: run.series.to_series(),
-            }
+            TourRun { scenario: scenario.clone(), series: run.series.to_series(), outcome: run }
         };
         let stops = self.scenario_fix_pairs.iter().map(|(failure, fix)| TourStop {
             failing_run: next(failure),

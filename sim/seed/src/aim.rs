@@ -16,7 +16,7 @@ use host::unit::{Ratio, parse_ratio};
 use crate::Time;
 use crate::draw::{RandomStreams, hash_pair};
 use crate::fault::properties::Onset;
-use crate::plan::{DrawnFault, FaultEntry, Selector, Swarm, Timing};
+use crate::plan::{FaultSpec, PlannedFault, Selector, Swarm, Timing};
 use crate::registry::Registry;
 use crate::site::SiteId;
 use crate::trigger::TriggerSource;
@@ -70,11 +70,11 @@ impl Aim {
     pub(crate) fn draw(
         &self,
         registry: &Registry,
-        entries: &[&FaultEntry],
+        entries: &[&FaultSpec],
         swarm: &Swarm,
         streams: &RandomStreams,
         first_entry: usize,
-    ) -> Result<Vec<DrawnFault>, String> {
+    ) -> Result<Vec<PlannedFault>, String> {
         let mut drawn = Vec::new();
         for step in &self.steps {
             let leading_entry = first_entry + drawn.len();
@@ -94,12 +94,12 @@ impl Aim {
 /// The entries from which faults can be aimed: all that a seed may draw, and whose possible targets
 /// are known.
 pub(crate) fn aimable_entries(
-    entries: &[FaultEntry],
+    entries: &[FaultSpec],
     host_count: u64,
     has_groups: bool,
-) -> Vec<&FaultEntry> {
+) -> Vec<&FaultSpec> {
     let enabled = || entries.iter().filter(|entry| is_enabled(entry));
-    let has_known_targets = |entry: &&FaultEntry| match (&entry.on, &entry.timing) {
+    let has_known_targets = |entry: &&FaultSpec| match (&entry.on, &entry.timing) {
         (Selector::There, Timing::At(_)) => false,
         (Selector::There, Timing::Triggered { source, on: None, .. }) if host_count > 1 => {
             // Perhaps only one service or one role can produce the trigger.
@@ -112,13 +112,13 @@ pub(crate) fn aimable_entries(
     enabled().filter(has_known_targets).collect()
 }
 
-fn is_enabled(entry: &FaultEntry) -> bool {
+fn is_enabled(entry: &FaultSpec) -> bool {
     let has_no_share = entry.params.get("share").is_some_and(|it| parse_ratio(it) == Ok(Ratio(0)));
     entry.chance.0 > 0 && entry.times.1 > 0 && !has_no_share && entry.is_ordinary()
 }
 
 /// The host of the visit if the entry may target any host, and otherwise the entry's own target.
-fn aimed_target(entry: &FaultEntry) -> Selector {
+fn aimed_target(entry: &FaultSpec) -> Selector {
     match (&entry.on, &entry.timing) {
         (Selector::There, Timing::Triggered { on: Some(host), .. }) => {
             Selector::Named(vec![host.clone()])
@@ -128,16 +128,16 @@ fn aimed_target(entry: &FaultEntry) -> Selector {
     }
 }
 
-fn targets_any_one_host(entry: &FaultEntry) -> bool {
+fn targets_any_one_host(entry: &FaultSpec) -> bool {
     aimed_target(entry) == Selector::There
 }
 
 /// Prefers the entries that may target the host of the visit.
 fn choose_entry<'a>(
-    entries: &[&'a FaultEntry],
+    entries: &[&'a FaultSpec],
     kind: &str,
     rng: &mut Rng,
-) -> Result<&'a FaultEntry, String> {
+) -> Result<&'a FaultSpec, String> {
     let mut candidates: Vec<_> = entries.iter().copied().filter(|it| it.kind == kind).collect();
     if candidates.iter().any(|entry| targets_any_one_host(entry)) {
         candidates.retain(|entry| targets_any_one_host(entry));
@@ -154,12 +154,12 @@ impl AimedFault {
     fn draw(
         &self,
         registry: &Registry,
-        entry: &FaultEntry,
+        entry: &FaultSpec,
         swarm: &Swarm,
         follows: Option<usize>,
         origin: (u64, u64),
         rng: &mut Rng,
-    ) -> DrawnFault {
+    ) -> PlannedFault {
         let mut params = entry.sample_params(rng);
         // Short faults leave time for more of them.
         let mut lasts = entry.lasts.draw(rng, swarm).min(entry.lasts.draw(rng, swarm));
@@ -173,7 +173,7 @@ impl AimedFault {
             after = 0;
         }
         let source = TriggerSource::Site { site: self.site, follows };
-        DrawnFault {
+        PlannedFault {
             kind: self.kind.clone(),
             params,
             on: if entry.alternative_targets.is_empty() {

@@ -20,7 +20,7 @@ const COMPARISON_OPERATORS: [(&str, &[Ordering]); 5] = [
 ];
 
 /// A parsed `METRIC OPERATOR VALUE` expression.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricCondition {
     /// The expression as written.
     pub(crate) text: String,

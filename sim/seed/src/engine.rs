@@ -46,7 +46,7 @@ use crate::model::files::SurvivorsByHost;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, ServiceTimes, Violation};
 use crate::panics::catch_node_panic;
-use crate::plan::{DrawnFault, FaultScope, FiredFault, SkippedOps, Timing};
+use crate::plan::{FaultScope, FiredFault, PlannedFault, SkippedOps, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
 use crate::shared::RunHandle;
@@ -75,7 +75,7 @@ const EVENTS_PER_MEMORY_CHECK: u64 = 256;
 /// A planned fault: either sampled from the scenario, or replayed exactly from an artifact.
 #[derive(Clone)]
 pub(crate) enum FaultPlanEntry {
-    Sampled(DrawnFault),
+    Sampled(PlannedFault),
     /// Without a timing, the fault fires at its recorded time.
     Replayed(FiredFault, Option<Timing>),
 }
@@ -111,7 +111,7 @@ impl FaultPlanEntry {
         }
     }
 
-    pub fn as_sampled(&self) -> Option<&DrawnFault> {
+    pub fn as_sampled(&self) -> Option<&PlannedFault> {
         if let FaultPlanEntry::Sampled(fault) = self { Some(fault) } else { None }
     }
 }

@@ -18,12 +18,62 @@ pub struct PhaseTimes {
     pub load_ended: Option<Time>,
 }
 
+/// A phase of a run. A run has only those that its scenario and its checks need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Phase {
+    /// Setup steps and the workloads marked `before` run.
+    Prepare,
+    /// The clients run, and faults fire.
+    Load,
+    /// All faults end.
+    Heal,
+    /// Some seeds continue their load for minutes.
+    Soak,
+    /// A control run starts the load a second time.
+    RenewedLoad,
+    /// The clients stop, after a `recovery` or a soak.
+    Settle,
+    /// New clients run while a minority of the nodes is cut off.
+    MinorityCutOff,
+    /// The clients read after the heal, before any new write.
+    Inspection,
+    /// New clients must be served.
+    NewClients,
+    /// The final fault hits all nodes.
+    FinalFault,
+    /// The clients read back what was acknowledged.
+    ReadBack,
+    /// `check.final_command` runs.
+    FinalCommand,
+}
+
+impl Phase {
+    /// Its name in traces and digests.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Prepare => "prepare",
+            Phase::Load => "load",
+            Phase::Heal => "heal",
+            Phase::Soak => "soak",
+            Phase::RenewedLoad => "renewed_load",
+            Phase::Settle => "settle",
+            Phase::MinorityCutOff => "minority_cut_off",
+            Phase::Inspection => "inspection",
+            Phase::NewClients => "new_clients",
+            Phase::FinalFault => "blackout",
+            Phase::ReadBack => "read_back_begins",
+            Phase::FinalCommand => "final_command",
+        }
+    }
+}
+
 /// An event that the simulator emits about a host, a link, a fault or a phase.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum KernelEvent {
     /// A phase of the run began.
-    Phase { name: &'static str },
+    Phase(Phase),
     /// The host's node was started.
     Booted { boot: u32 },
     /// The process died. The page cache survives.
@@ -103,7 +153,7 @@ impl RunTraceLine {
 impl Event for KernelEvent {
     fn source(&self) -> &'static str {
         match self {
-            KernelEvent::Phase { .. } => "phase",
+            KernelEvent::Phase(_) => "phase",
             KernelEvent::Fault { .. } | KernelEvent::FaultOver { .. } => "fault",
             _ => "host",
         }
@@ -111,7 +161,7 @@ impl Event for KernelEvent {
 
     fn word(&self) -> &'static str {
         match self {
-            KernelEvent::Phase { name } => name,
+            KernelEvent::Phase(phase) => phase.name(),
             KernelEvent::Booted { .. } => "booted",
             KernelEvent::Crashed { .. } => "crashed",
             KernelEvent::PowerLost { .. } => "power_lost",
@@ -136,7 +186,7 @@ impl Event for KernelEvent {
 
     fn text(&self) -> String {
         match self {
-            KernelEvent::Phase { name } => name.to_string(),
+            KernelEvent::Phase(phase) => phase.name().to_string(),
             KernelEvent::Booted { boot } => format!("boot {boot}"),
             KernelEvent::Crashed { tasks } => {
                 format!("process died, {} killed", host::human::count_with_noun(*tasks, "tasks"))

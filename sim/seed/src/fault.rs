@@ -16,7 +16,7 @@ mod unmapped;
 
 pub use changes::NodeSettingOverrides;
 pub use control::FaultControl;
-pub use disks::{CorruptionSpec, DamageOnset, IoFaultKind};
+pub use disks::{AfterFailedFsync, CorruptionSpec, DamageOnset, IoEffect};
 
 /// A kind of fault that a plan can inject.
 pub trait Fault: Send + Sync {

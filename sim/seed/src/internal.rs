@@ -1,8 +1,6 @@
 //! What Wavetank's own crates need from the engine. It is not part of the supported API, and may
 //! change in any version.
 
-pub(crate) mod run_error;
-
 use std::any::Any;
 
 pub use crate::aim::{AIMED_FAULTS_MAX, Aim, AimStep, AimedFault};
@@ -26,21 +24,13 @@ pub use crate::panics::{
     locate_caught_panics, propagate_caught_panic, raise_panic, restore_panic_hook,
 };
 pub use crate::plan::anchors::{Anchor, Anchors, SiteAnchor};
-pub use crate::plan::losses::FinalLoss;
-pub use crate::plan::released::printed_pattern_in;
 pub use crate::profile::fitted_range::{Extrapolation, fitted_range_of};
 pub use crate::run::drawn::{cuts_off_minority, drawn_settings};
 pub use crate::run::setup::final_fault_of;
-pub use crate::run::simulate::{try_run, try_run_until, wrap_executors};
+pub use crate::run::simulate::wrap_executors;
 pub use crate::run_queries::{is_host_stopping, is_madsim_net_used};
 pub use crate::scenario::date::StartDate;
-pub use crate::scenario::details::{
-    aimable_fault_kinds, as_timing_probe, charges_computation, ci_weight, costs_of_run,
-    costs_of_seed, costs_path, derived_date, explicit_settings, groups_by_host, node_settings,
-    settings_of_host, with_costs, with_derived_date, with_final_fault, with_placements,
-    with_shown_values, with_sites, with_visits, without_closing_faults, workload_settings,
-};
-pub use crate::scenario::settings::optional_key_names;
+pub use crate::scenario::optional_key_names;
 pub use crate::scripted::ScriptedFault;
 pub use crate::series::{
     DirectoryPeak, OperationClass, Quantity, RunSeries, SPARKLINE_LEVELS, Series, SeriesRecorder,
@@ -49,9 +39,9 @@ pub use crate::series::{
 pub use crate::site::{BootStage, ReachedSite, SiteId, SiteKind, path_pattern, site_stem};
 pub use crate::std_clocks::{StdClock, StdClocks, true_realtime};
 pub use crate::trigger::TriggerSource;
+pub use crate::trigger::printed_pattern_in;
 pub use crate::unsupported::USE_PROCESSES;
 pub use crate::world::storage::{AfterFailedFsync, IoEffect};
-pub use run_error::RunError;
 
 /// The code of the violation kind of a program that exited without being asked to.
 pub const PROGRAM_EXIT_KIND: &str = "exit";
@@ -163,15 +153,6 @@ pub struct RenewedLoad {
     /// The time without clients before it.
     pub idle_ns: u64,
 }
-
-/// The name of the phase of a [`RenewedLoad`].
-pub const RENEWED_LOAD_PHASE: &str = "renewed_load";
-/// The name of the phase of [`ProbeStage::WithMinorityCutOff`].
-pub const CUT_OFF_PHASE: &str = "minority_cut_off";
-/// The name of the phase in which the clients read after the heal, before any new write.
-pub const INSPECTION_PHASE: &str = "inspection";
-/// The name of the phase in which some seeds continue their load for minutes.
-pub const SOAK_PHASE: &str = "soak";
 
 /// How a client that cannot start twice still gets to start after the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -25,13 +25,13 @@
 //! use std::sync::Arc;
 //!
 //! use seed::registry::Registry;
-//! use seed::run::{Options, run};
+//! use seed::run::{Hooks, Options, RunError, run_seed};
 //! use seed::scenario::Scenario;
 //!
-//! fn run_twice(scenario: &Arc<Scenario>, registry: &'static Registry) -> Result<(), String> {
+//! fn run_twice(scenario: &Arc<Scenario>, registry: &'static Registry) -> Result<(), RunError> {
 //!     let options = Options::seed(7);
-//!     let first = run(scenario, registry, &options)?;
-//!     let second = run(scenario, registry, &options)?;
+//!     let first = run_seed(scenario, registry, &options, Hooks::default())?;
+//!     let second = run_seed(scenario, registry, &options, Hooks::default())?;
 //!     assert_eq!(first.digest, second.digest);
 //!     Ok(())
 //! }

@@ -104,3 +104,16 @@ pub enum ObservedActivity<'a> {
     /// operations, and not those that follow from them, such as the ones that a command prints.
     SkippableOp { client: u64, op: u64 },
 }
+
+/// An observer that records nothing. A run with any observer has a `breakdown`.
+pub fn idle_observer() -> Arc<Mutex<dyn Observer>> {
+    struct Idle;
+
+    impl Observer for Idle {
+        fn begin(&mut self, _: &[&str], _: usize) {}
+
+        fn see(&mut self, _: Time, _: &ObservedActivity<'_>) {}
+    }
+
+    Arc::new(Mutex::new(Idle))
+}

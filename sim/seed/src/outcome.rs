@@ -14,7 +14,7 @@ use crate::critical_path::TimeBreakdown;
 use crate::digest::DigestEntry;
 use crate::evidence::CheckEvidence;
 use crate::history::idle::LoadActivity;
-use crate::plan::losses::FinalLoss;
+use crate::model::files::SurvivorsByHost;
 use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
 use crate::profile::fitted_range::Extrapolation;
 use crate::series::SeriesRecorder;
@@ -132,6 +132,52 @@ pub struct Outcome {
     pub entries: Vec<DigestEntry>,
     /// A snapshot of the cluster at the time `Options::look_at`.
     pub sight: Option<WorldSnapshot>,
+    /// The evidence for the verdict.
+    pub evidence: CheckEvidence,
+    /// How much of the load was idle, if any client invoked an operation.
+    #[doc(hidden)]
+    pub activity: Option<LoadActivity>,
+    /// The sites that the nodes reached, if the run recorded them.
+    #[doc(hidden)]
+    pub sites: Option<Vec<ReachedSite>>,
+    /// When the load phase began, or the run ended without one.
+    #[doc(hidden)]
+    pub load_began_ns: Time,
+    /// The index of the leader when each of `fired` fired.
+    #[doc(hidden)]
+    pub leaders_at_faults: Vec<Option<usize>>,
+    /// The number of syscalls that programs made.
+    #[doc(hidden)]
+    pub syscalls: u64,
+    /// The time of the first power loss that dropped anything.
+    #[doc(hidden)]
+    pub first_lossy_power_loss_at: Option<Time>,
+    /// When the first fault began, including the final fault and those of a script.
+    #[doc(hidden)]
+    pub first_fault_at: Option<Time>,
+    /// Whether a setup step or a client gave up, whatever the other clients did.
+    pub(crate) has_failed_setup: bool,
+    /// Whether a workload has had no success, which the faults may explain.
+    pub(crate) has_starved_workload: bool,
+    /// Why workloads have tested nothing, where no fault explains that.
+    pub(crate) untested_workloads: Vec<String>,
+    /// How often a new client was served.
+    pub(crate) served_count: u64,
+    /// The result of a timing probe.
+    #[doc(hidden)]
+    pub service_times: ServiceTimes,
+    /// What survived the final power loss.
+    #[doc(hidden)]
+    pub final_loss: SurvivorsByHost,
+    /// How the clients' results and the hosts' resources changed during the run.
+    #[doc(hidden)]
+    pub series: Arc<SeriesRecorder>,
+    /// Where the time went, if the run had an observer.
+    #[doc(hidden)]
+    pub breakdown: Option<TimeBreakdown>,
+    /// The fitted constants that the run used far outside their range. Each is also a warning.
+    #[doc(hidden)]
+    pub extrapolations: Vec<Extrapolation>,
 }
 
 impl Outcome {
@@ -198,58 +244,4 @@ pub struct ServiceTimes {
     pub first_ack_ns: Option<Time>,
     /// With `guess_leader`: from the first fault until the guess moved.
     pub failover_ns: Option<Time>,
-}
-
-/// A run's outcome together with its evidence.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct OutcomeWithEvidence {
-    /// The verdict, violations and metrics.
-    pub outcome: Outcome,
-    /// The evidence for the verdict.
-    pub evidence: CheckEvidence,
-    /// How much of the load was idle, if any client invoked an operation.
-    #[doc(hidden)]
-    pub activity: Option<LoadActivity>,
-    /// The sites that the nodes reached, if the run recorded them.
-    #[doc(hidden)]
-    pub sites: Option<Vec<ReachedSite>>,
-    /// When the load phase began, or the run ended without one.
-    #[doc(hidden)]
-    pub load_began_ns: Time,
-    /// The index of the leader when each of `outcome.fired` fired.
-    #[doc(hidden)]
-    pub leaders_at_faults: Vec<Option<usize>>,
-    /// The number of syscalls that programs made.
-    #[doc(hidden)]
-    pub syscalls: u64,
-    /// The time of the first power loss that dropped anything.
-    #[doc(hidden)]
-    pub first_lossy_power_loss_at: Option<Time>,
-    /// When the first fault began, including the final fault and those of a script.
-    #[doc(hidden)]
-    pub first_fault_at: Option<Time>,
-    /// Whether a setup step or a client gave up, whatever the other clients did.
-    pub(crate) has_failed_setup: bool,
-    /// Whether a workload has had no success, which the faults may explain.
-    pub(crate) has_starved_workload: bool,
-    /// Why workloads have tested nothing, where no fault explains that.
-    pub(crate) untested_workloads: Vec<String>,
-    /// How often a new client was served.
-    pub(crate) served_count: u64,
-    /// The result of a timing probe.
-    #[doc(hidden)]
-    pub service_times: ServiceTimes,
-    /// What survived the final power loss.
-    #[doc(hidden)]
-    pub final_loss: FinalLoss,
-    /// How the clients' results and the hosts' resources changed during the run.
-    #[doc(hidden)]
-    pub series: Arc<SeriesRecorder>,
-    /// Where the time went, if the run had an observer.
-    #[doc(hidden)]
-    pub breakdown: Option<TimeBreakdown>,
-    /// The fitted constants that the run used far outside their range. Each is also a warning.
-    #[doc(hidden)]
-    pub extrapolations: Vec<Extrapolation>,
 }

@@ -9,45 +9,39 @@
 //!   is replayed with its seed, the target and time of each fault and the surviving data are fixed.
 //!   A shrunk plan file may also turn off jitter, end the load phase early, and trigger faults by
 //!   events again.
-//!
-//! The engine has private types for the entries of a scenario and the drawn faults (`entry`). The
-//! public ones are views of those (`released`).
 
 pub(crate) mod anchors;
 mod artifact;
 mod between;
 mod entry;
 mod expect;
-pub(crate) mod losses;
 mod names;
 mod params;
-pub(crate) mod released;
 mod selector;
 mod swarm;
 mod timing;
 mod values;
 
 pub use between::HostGroups;
-pub use entry::FaultHead;
-pub(crate) use entry::{DrawnFault, FaultEntry, FaultPhase, FaultScope, draw_faults};
+pub use entry::{FaultHead, FaultSpec, PlannedFault};
+pub(crate) use entry::{FaultPhase, FaultScope, draw_faults};
 pub use expect::ExpectedOutcome;
 pub(crate) use names::{client_index, is_host_name, is_node_name};
 pub use params::shrink_candidates;
-pub use released::{FaultSpec, PlannedFault, When, WhenSpec};
 pub use selector::Selector;
 pub use swarm::{FaultDurationSpec, Swarm};
-pub(crate) use timing::Timing;
+pub use timing::Timing;
 
 use crate::Time;
 use crate::branch::Branch;
 use crate::draw::RandomStreams;
 pub use crate::mask::{ClientOpId, SkippedOps};
-use crate::model::files::Survivor;
+use crate::model::files::SurvivorsByHost;
 use crate::registry::Params;
 pub use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
 
 /// A fault as it actually fired.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FiredFault {
     /// The name of the fault.
     pub kind: String,
@@ -61,13 +55,30 @@ pub struct FiredFault {
     pub trigger: String,
     /// The duration in nanoseconds. Zero means until the heal phase.
     pub lasts: Time,
-    /// The unsynced data that survived each power loss, by host.
-    pub survivors: Vec<(String, Vec<Survivor>)>,
+    /// The unsynced data that survives each power loss. With `None`, the seed samples it.
+    pub survivors: Option<SurvivorsByHost>,
     /// The key of the fault's random streams. It does not depend on the fault's position in the
     /// plan.
     pub origin: (u64, u64),
     /// In a plan file, an event that triggers the fault instead of the time `at`.
-    pub when: Option<When>,
+    pub when: Option<Timing>,
+}
+
+impl Default for FiredFault {
+    /// A power loss that records no survivors loses everything.
+    fn default() -> FiredFault {
+        FiredFault {
+            kind: String::new(),
+            params: Params::new(),
+            hosts: Vec::new(),
+            at: 0,
+            trigger: String::new(),
+            lasts: 0,
+            survivors: Some(Vec::new()),
+            origin: (0, 0),
+            when: None,
+        }
+    }
 }
 
 pub(crate) const ROLLOUT_KIND: &str = "rollout";
@@ -97,6 +108,10 @@ pub struct Plan {
     pub drawn: Vec<PlannedFault>,
     /// Faults to replay exactly.
     pub exact: Vec<FiredFault>,
+    /// What survives the final power loss. If it is empty, the seed samples that.
+    pub final_loss: SurvivorsByHost,
+    /// What a search follows if `exact` no longer fails. They refer to its indices.
+    pub anchors: Option<anchors::Anchors>,
     /// The client operations to skip.
     pub mask: SkippedOps,
     /// Whether link and disk latencies are random or constant.
@@ -116,11 +131,7 @@ pub struct Plan {
 impl Plan {
     /// Samples the plan of a seed.
     pub fn draw(specs: &[FaultSpec], swarm: &Swarm, streams: &RandomStreams) -> Plan {
-        let entries: Vec<_> =
-            specs.iter().map(|spec| FaultEntry::from_released(spec, &[])).collect();
-        let drawn =
-            draw_faults(&entries, swarm, streams).iter().map(DrawnFault::to_released).collect();
-        Plan { drawn, ..Plan::default() }
+        Plan { drawn: draw_faults(specs, swarm, streams), ..Plan::default() }
     }
 
     /// Returns the number of acknowledged operations below which the run is vacuous, given the

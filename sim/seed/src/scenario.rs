@@ -6,123 +6,51 @@
 pub(crate) mod bounds;
 mod checks;
 pub(crate) mod date;
-pub(crate) mod details;
 mod fault_limits;
 mod faults;
+mod hosts;
 mod incident;
 pub mod keys;
 mod names;
 pub(crate) mod settings;
 pub mod sibling;
 mod start_order;
+mod tables;
+mod variants;
 mod workloads;
 
 pub use checks::CheckUse;
-pub(crate) use details::Details;
-pub use fault_limits::translate_legacy_key;
+pub use date::StartDate;
 pub use incident::PublishedIncident;
+pub use tables::{CheckTable, CiBudget, Cluster, Limits, TopLevelKeys, optional_key_names};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::settings::Text;
-use host::unit::{Ratio, Size};
+use host::settings::Settings;
+use host::unit::Ratio;
 
-use crate::check::{CheckSettings, Measure};
+use crate::check::{CheckSettings, FinalFault, Measure};
 use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
+use crate::costs::CostStore;
 use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
 use crate::draw::RandomStreams;
+use crate::engine::placement::Placement;
 use crate::model::tolerance::CorruptionBudgets;
-use crate::plan::{FaultEntry, FaultSpec, FiredFault, Swarm};
+use crate::plan::{FaultSpec, FiredFault, Swarm};
 use crate::profile::Profile;
 use crate::registry::{
-    BootFn, CheckDefinition, Params, PropertyKind, Registry, did_you_mean, unknown_name_error,
+    BootFn, CheckDefinition, Definition, Params, PropertyKind, Registry, did_you_mean,
+    unknown_name_error,
 };
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
 pub(crate) use faults::check_client_target;
 use names::{Choices, Names};
-use settings::{OptionalKeys, pick_values};
-
-host::settings! {
-    /// The top-level keys of a scenario.
-    pub struct TopLevelKeys {
-        /// A one-line summary of the scenario. Required.
-        title: Text = "";
-        /// A description of what happens in the scenario and why it matters.
-        about: Text = "";
-        /// A base scenario: a built-in one, or a file in the same directory. This one inherits
-        /// every key that it does not set, except `title`, `about`, `varies`, `sibling_of`,
-        /// `ci.weight`, `[shows]`, `[[claim]]` and `[incident]`. A `[[workload]]` or `[[fault]]`
-        /// without `kind` modifies the inherited entry at the same position, and one with `kind`
-        /// replaces it. `fault = []` removes all inherited faults.
-        like: Text = "";
-        /// The hardware: a built-in profile such as `ssd_lan`, the name of a file in your
-        /// `profiles/`, or a `.toml` path relative to the scenario. Required.
-        profile: Text = "";
-        /// The maximum length of the load phase. It ends sooner if the workloads finish.
-        duration: Duration = "60s", "1ms..24h";
-        /// How long clients keep running after all faults are healed, unless they finish sooner.
-        recovery: Duration = "0ns", "0ns..24h";
-        /// The time allowed for the `eventually` checks to pass and for programs to recover, after
-        /// all faults are healed and the clients have stopped. The default is extended to the
-        /// deadline of `leader_within`. It must exceed the timeouts that recovery can wait for.
-        settle: Duration = "10s", "1ms..24h";
-        /// The time from the start of the run to the start of the load phase. For programs with
-        /// `ready`, it is the minimum time, and the default is zero.
-        boot: Duration = "1s", "0ns..1h";
-        /// Runs a scaled-down model of a larger system: the profile's bandwidths, caches and disk
-        /// sizes are divided by this factor, and its per-byte CPU costs are multiplied by it.
-        /// `[full]` holds the workload and node settings that apply with `--set scale=1`.
-        scale: u64 = "1", "1..1000";
-    }
-
-    /// The `[cluster]` table: the system under test.
-    pub struct Cluster {
-        /// The name of the node (the system under test) to run. Required, unless `program` is set.
-        node: Text = "";
-        /// The number of hosts that run the node. They are named `n1`, `n2` and so on.
-        hosts: u64 = "5", "1..64";
-    }
-
-    /// The keys of `[check]` other than its lists of checks.
-    pub struct CheckTable {
-        /// A run with fewer acknowledged operations is vacuous. 0 also turns off the other rules
-        /// that make a run vacuous, except the one about reading back. A sweep whose checks
-        /// compared nothing still fails.
-        min_acks: u64 = "1", "0..1000000000";
-    }
-
-    /// The keys of `[shows]` other than `symptoms`.
-    pub struct ShowsSection {
-        /// The scenario with the fix, in which the symptoms must not occur. `run` prints both side
-        /// by side.
-        cure: Text = "";
-        /// The percentage of a sweep's seeds that must show the symptoms.
-        share: Ratio = "100%";
-        /// The scenario's position in the `tour` command. 0 means that it is not in the tour.
-        tour: u64 = "0", "0..99";
-    }
-
-    /// The `[ci]` table: the size of the scenario's sweep in CI.
-    pub struct CiBudget {
-        /// The number of seeds to run, starting at seed 0.
-        seeds: u64 = "20", "1..1000000";
-        /// The budget of wall time, in seconds. No new seed starts after it.
-        seconds: u64 = "60", "1..3600";
-    }
-
-    /// The `[limits]` table: resource limits beyond which a run is aborted.
-    pub struct Limits {
-        /// The maximum memory that a run may use for file contents, queues and history. Its programs
-        /// together may use as much real memory again.
-        memory: Size = "16GiB", "1MiB..1024GiB";
-        /// The maximum number of task polls in a run.
-        polls: u64 = "200000000", "1000..100000000000";
-    }
-}
+use settings::{CommonNodeSettings, pick_values};
+use tables::{ComputationSetting, ShowsSection, read_listed, read_optional};
 
 /// The name of the table that holds a scenario's full-scale settings.
 pub const FULL_SCALE_TABLE: &str = "full";
@@ -234,14 +162,16 @@ pub struct Scenario {
     pub swarm: Swarm,
     /// The checks, in the order `always`, `eventually`, `sometimes`.
     pub checks: Vec<CheckUse>,
-    /// A run with fewer acknowledged operations is vacuous.
-    pub min_acks: u64,
+    /// The other keys of `[check]`.
+    pub check: CheckTable,
+    /// What the checks are configured with.
+    pub check_settings: CheckSettings,
     /// The failure that the scenario is meant to reproduce, if any.
     pub shows: Option<ExpectedSymptoms>,
     /// The metrics to print first.
     pub columns: Vec<String>,
     /// The `[tolerates]` limits on how many hosts may be corrupted permanently.
-    pub atlas: CorruptionBudgets,
+    pub tolerates: CorruptionBudgets,
     /// The size of the scenario's sweep in CI.
     pub ci: CiBudget,
     /// The resource limits of a run.
@@ -250,30 +180,50 @@ pub struct Scenario {
     pub claims: Claims,
     /// The effective value of every key, and where it was set.
     pub effective: Vec<EffectiveSetting>,
+    /// The date that follows from the scenario's files. It is not among the effective settings, so
+    /// that new certificates do not make it another scenario.
+    pub derived_date: Option<StartDate>,
+    /// The effective settings that neither a file nor a flag has set.
+    defaulted_keys: BTreeSet<String>,
+    /// One entry for each of `workloads`.
+    workload_params: Vec<Params>,
+    pub(crate) common_node_settings: CommonNodeSettings,
+    pub(crate) bounds: Vec<bounds::Bound>,
+    pub(crate) names: Names,
+    /// Whether any fault acts on lookups or addresses.
+    pub(crate) has_name_faults: bool,
+    /// What its runs have measured, if they charge computation. Copies of the scenario share it.
+    pub(crate) costs: Arc<CostStore>,
+    /// Whether runs report their sites even without an aim.
+    pub(crate) records_sites: bool,
+    /// Whether they also report the time of each visit.
+    pub(crate) records_visits: bool,
+    /// Where the faults of a plan fire, if not at their recorded times.
+    pub(crate) placements: Vec<Placement>,
+    /// The fault before the read-back, in the seeds that have one.
+    pub(crate) final_fault: FinalFault,
+    /// Whether runs end once they know how fast the service starts and fails over.
+    pub(crate) is_timing_probe: bool,
 }
 
 impl Scenario {
-    /// Returns the settings that configure the checks.
-    pub fn settings_for_checks(&self) -> CheckSettings {
-        self.details().keys.check_settings(&self.head)
-    }
-
     /// Whether the scenario runs programs and lists no checks. Its clients then need not print
     /// operations for the default check to compare.
     #[doc(hidden)]
     pub fn has_only_optional_checks(&self) -> bool {
-        self.cluster.node.0 == "program" && self.settings_for_checks().uses_default_checks
+        self.cluster.node.0 == "program" && self.check_settings.uses_default_checks
     }
 
     /// Parses and validates a document that has the scenario's keys and, under `profile`, the
     /// profile's keys.
     pub fn read(name: &str, doc: &TomlDoc, registry: &Registry) -> Result<Scenario, Vec<Problem>> {
-        let mut doc = fault_limits::with_canonical_keys(doc).into_owned();
+        let mut doc = doc.clone();
         names::expand_constant_names(&mut doc);
         let doc = &doc;
         let mut reader = SettingsReader::new(doc);
         let r = &mut reader;
-        let mut head: TopLevelKeys = r.read_settings("", "");
+        let mut head = TopLevelKeys::default();
+        read_listed(r, "", &mut head);
         for (key, text) in [("title", &head.title), ("profile", &head.profile)] {
             if text.0.is_empty() {
                 r.add_problem(key, format!("a scenario needs `{key}`"));
@@ -321,18 +271,30 @@ impl Scenario {
             );
         }
         let faults = faults::read_faults(r, registry, &cluster, &config, &swarm);
-        let mut keys = OptionalKeys::read(r, node);
-        let mut checks = checks::read_checks(r, registry, &cluster.node.0, &mut keys, &head);
+        let mut check = CheckTable::default();
+        let mut ci = CiBudget::default();
+        read_optional(r, "", &mut head);
+        read_optional(r, "check", &mut check);
+        read_optional(r, "ci", &mut ci);
+        let common_node_settings = CommonNodeSettings::read(r, node);
+        if !head.costs.0.is_empty() && head.computation != ComputationSetting::Charged {
+            r.add_problem("costs", "stored costs apply only with `computation = \"charged\"`");
+        }
+        if let Some(node) = node {
+            apply_default_jitter(r, node, &mut head);
+        }
+        let (mut checks, mut check_settings, bounds) =
+            checks::read_checks(r, registry, &cluster.node.0, &check, &head);
         workloads.extend(workloads::read_final_command(
             r,
             registry,
-            &keys.check.final_command.0,
+            &check.final_command.0,
             &config,
         ));
-        let (workloads, workload_settings): (Vec<_>, _) = workloads.into_iter().unzip();
+        let (workloads, workload_params): (Vec<_>, _) = workloads.into_iter().unzip();
         faults::validate_client_targets(r, &faults, &workloads);
-        faults::validate_guess_triggers(r, &faults, keys.top_level.guess_leader);
-        if keys.check.majority_serves {
+        faults::validate_guess_triggers(r, &faults, head.guess_leader);
+        if check.majority_serves {
             checks::validate_majority_serves(r, &checks, cluster.hosts);
         }
         let has_name_faults = faults::has_name_faults(registry, &faults);
@@ -340,7 +302,8 @@ impl Scenario {
             checks::add_check(r, registry, &mut checks, "workload", name);
         }
         checks::extend_default_settle(r, &checks, &mut head.settle);
-        let check: CheckTable = r.read_settings("check", "");
+        check_settings.settle = head.settle;
+        read_listed(r, "check", &mut check);
         let shows = read_shows_table(r, registry, &checks);
         let columns = r.read_list("measure", "columns");
         let tolerance: fault_limits::ToleratesTable = r.read_settings("tolerates", "");
@@ -348,7 +311,7 @@ impl Scenario {
             r.add_problem("tolerates.damages", why);
             CorruptionBudgets::default()
         });
-        let ci = r.read_settings("ci", "");
+        read_listed(r, "ci", &mut ci);
         let limits = r.read_settings("limits", "");
         let claims = Claims::read(r, registry);
         PublishedIncident::read(r);
@@ -360,7 +323,7 @@ impl Scenario {
         let is_written = |key: &String| doc.get(key).is_some() || !doc.children(key).is_empty();
         let effective_keys = reader.effective.iter().map(|setting| setting.key.clone());
         let defaulted_keys = effective_keys.filter(|key| !is_written(key)).collect();
-        let scenario = Scenario {
+        Ok(Scenario {
             name: name.to_string(),
             head,
             profile,
@@ -369,27 +332,42 @@ impl Scenario {
             choices,
             workloads,
             dated,
-            faults: faults.iter().map(FaultEntry::to_released).collect(),
+            faults,
             swarm,
             checks,
-            min_acks: check.min_acks,
+            check,
+            final_fault: check_settings.final_fault,
+            check_settings,
             shows,
             columns,
-            atlas: budgets,
+            tolerates: budgets,
             ci,
             limits,
             claims,
             effective: reader.effective,
-        };
-        Ok(scenario.with_details(Details {
-            has_name_faults,
-            keys,
-            names,
-            faults,
-            workload_settings,
+            derived_date: None,
             defaulted_keys,
-            ..Details::default()
-        }))
+            workload_params,
+            common_node_settings,
+            bounds,
+            names,
+            has_name_faults,
+            costs: Arc::default(),
+            records_sites: false,
+            records_visits: false,
+            placements: Vec::new(),
+            is_timing_probe: false,
+        })
+    }
+
+    /// The effective settings that a file or a flag has set.
+    pub fn explicit_settings(&self) -> impl Iterator<Item = &EffectiveSetting> {
+        self.effective.iter().filter(|setting| !self.defaulted_keys.contains(&setting.key))
+    }
+
+    /// Whether it has `computation = "charged"`.
+    pub fn charges_computation(&self) -> bool {
+        self.head.computation == ComputationSetting::Charged
     }
 
     /// Returns the values that this seed picks from `[cluster.draw]` and, under their full keys,
@@ -403,16 +381,14 @@ impl Scenario {
     /// The values that this seed picks from `[cluster.draw]`.
     #[doc(hidden)]
     pub fn drawn_node_settings(&self, streams: &RandomStreams) -> Params {
-        let details = self.details();
-        let choices = [&self.choices, &details.keys.node_choices];
+        let choices = [&self.choices, &self.common_node_settings.choices];
         choices.into_iter().flat_map(|choices| pick_values(choices, streams)).collect()
     }
 
     /// The values that this seed picks from `[vars]`.
     #[doc(hidden)]
     pub fn drawn_variables(&self, streams: &RandomStreams) -> Params {
-        let details = self.details();
-        let drawn = details.names.drawn_variables(streams);
+        let drawn = self.names.drawn_variables(streams);
         drawn.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
@@ -420,11 +396,8 @@ impl Scenario {
     #[doc(hidden)]
     pub fn trigger_of(&self, fault: &FiredFault) -> Option<TriggerSource> {
         let (index, repetition) = fault.origin;
-        let details = self.details();
-        let entry = details
-            .faults
-            .get(index as usize)
-            .filter(|it| it.kind == fault.kind && repetition > 0)?;
+        let entry =
+            self.faults.get(index as usize).filter(|it| it.kind == fault.kind && repetition > 0)?;
         entry.timing.source().cloned()
     }
 
@@ -445,6 +418,22 @@ impl Scenario {
             .make(&self.config_of_seed(streams))
             .map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
     }
+}
+
+fn apply_default_jitter(
+    r: &mut SettingsReader<'_>,
+    node: &Definition<BootFn>,
+    head: &mut TopLevelKeys,
+) {
+    let key = "duration_jitter";
+    let Some(jitter) = node.default_duration_jitter.filter(|_| r.doc.get(key).is_none()) else {
+        return;
+    };
+    if let Err(why) = head.set(key, jitter) {
+        r.add_problem(key, why);
+    }
+    let origin = format!("default of {}", node.word);
+    r.effective.push(EffectiveSetting { key: key.into(), value: jitter.into(), origin });
 }
 
 /// Reports `NAME = VALUE` where `NAME` is a table. An empty list is a valid list of tables.

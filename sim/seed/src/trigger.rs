@@ -15,8 +15,7 @@ use crate::world::DiskEvent;
 pub const PRINTED_EVENT: &str = "printed";
 
 /// The kind of occurrence that fires a fault.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TriggerSource {
     /// An event of the history, by name.
     Event(String),
@@ -130,8 +129,7 @@ impl TriggerSource {
         }
     }
 
-    /// The key and the value with which a plan file waits for this source, if it can. A `When` must
-    /// be able to name the source without its scenario, so a new kind has `None`.
+    /// The key and the value with which a plan file waits for this source, if it can.
     pub(crate) fn key_in_plan_file(&self) -> Option<(&'static str, String)> {
         match self {
             TriggerSource::Event(_) | TriggerSource::Disk(_) => Some(("event", self.to_string())),
@@ -175,8 +173,12 @@ impl TriggerSource {
     }
 }
 
-/// How reports name the source. Released types and stored sweeps have this text in place of an
-/// event's name, so it must not change.
+/// The pattern in the name of a `printed` trigger.
+pub fn printed_pattern_in(name: &str) -> Option<&str> {
+    name.strip_prefix("printed /")?.strip_suffix('/')
+}
+
+/// How reports name the source. Stored sweeps have this text, so it must not change.
 impl fmt::Display for TriggerSource {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -4,18 +4,19 @@
 use std::fs;
 use std::io::{self, Read};
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Barrier, OnceLock};
 use std::time::Duration;
 
 use host::Host;
 use kernel::explanation::{Explainer, ExplanationBudget};
-use kernel::internal::{Cancellation, RunError, try_run_until};
+use kernel::internal::Cancellation;
 use kernel::investigation::find_needed_faults;
 use kernel::loss_cause::add_power_loss_note;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use kernel::registry::{NoParams, define_node};
-use kernel::run::{Options, leak};
+use kernel::run::{Hooks, Options, RunError, leak, run_seed};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 
@@ -75,16 +76,9 @@ impl Subject {
         Subject::new(name, Session::new(leak(registry)), keys, "")
     }
 
-    fn run(&self, until: Cancellation<'_>) -> Result<OutcomeWithEvidence, RunError> {
+    fn run(&self, until: Cancellation<'_>) -> Result<Outcome, RunError> {
         let Subject { session, scenario, .. } = self;
-        try_run_until(
-            scenario,
-            session.registry,
-            &Options::seed(0),
-            Default::default(),
-            None,
-            until,
-        )
+        run_seed(scenario, session.registry, &Options::seed(0), Hooks::default().until(until))
     }
 
     #[track_caller]
@@ -128,7 +122,7 @@ fn cancelled_init_does_not_change_later_runs() {
         "cluster = { hosts = 1, program = 'sleep 999', config.init = 'sh {here}/cancel_init' }";
     let script = "i=0; while [ $i -lt 200000 ]; do i=$((i + 1)); done";
     let subject = Subject::of_programs("cancel_init", cluster, script);
-    let digest = || subject.run(Cancellation::when(&|| false)).unwrap().outcome.digest;
+    let digest = || subject.run(Cancellation::when(&|| false)).unwrap().digest;
     let undisturbed = digest();
     // The cached result of `init` is for one version of its files.
     let file = fs::File::open(subject.project.directory.join(subject.name)).unwrap();
@@ -256,7 +250,7 @@ fn one_replay_rules_out_all_power_losses_as_the_cause_of_a_hang() {
         std::future::pending().await
     });
     let mut run = subject.run(Cancellation::default()).unwrap();
-    assert!(run.outcome.exit_code() == 2 && run.first_lossy_power_loss_at.is_some());
+    assert!(run.exit_code() == 2 && run.first_lossy_power_loss_at.is_some());
     let boots_per_run = BOOT_COUNT.swap(0, SeqCst);
     add_power_loss_note(&subject.session, &subject.scenario, &Options::seed(0), &mut run).unwrap();
     assert_eq!(BOOT_COUNT.load(SeqCst), boots_per_run);

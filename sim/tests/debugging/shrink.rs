@@ -63,7 +63,7 @@ fn shrunk_plan_fails_in_the_same_way() {
     let replay = |plan: &str| {
         let keep = again.display();
         run_scenario(&format!(
-            "swarm --plan {plan} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --weave {interleaving} --keep-plan {keep}"
+            "swarm --plan {plan} --plant {FAULT_DEPENDENT_BUG} {UNTIL_HARM} --interleaving {interleaving} --keep-plan {keep}"
         ))
     };
     let first = replay(plan);
@@ -88,7 +88,7 @@ fn shrunk_plan_still_shows_the_symptoms() {
     let plan = result["plan"].as_str().expect("a file");
     let interleaving = result["smallest"]["weave"].as_u64().unwrap();
     let again = run_scenario(&format!(
-        "fast_path_loses_high_watermark --plan {plan} --weave {interleaving}"
+        "fast_path_loses_high_watermark --plan {plan} --interleaving {interleaving}"
     ));
     assert_eq!(
         (&again["verdict"], &again["digest"]),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use host::doc::TomlDoc;
 use host::text::shell_quote;
-use kernel::internal::{Table, USUAL_FAILOVER, Value, default_faults, run_seed};
-use kernel::run::Options;
+use kernel::internal::{Table, USUAL_FAILOVER, Value, default_faults};
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::session::Session;
 use proptest::prelude::*;
 
@@ -63,7 +63,8 @@ fn built_scenario_and_its_file_give_the_same_run() {
     let [from_table, from_file] = ["built", file.to_str().unwrap()].map(|name| {
         let scenario = session.load_scenario(name, &[]).unwrap();
         assert_eq!(scenario.head.title.0, AWKWARD);
-        let outcome = run_seed(&session, &scenario, &Options::seed(1), "").unwrap();
+        let outcome =
+            run_seed(&scenario, session.registry, &Options::seed(1), Hooks::default()).unwrap();
         assert!(!outcome.fired.is_empty());
         let settings = scenario.effective.iter().map(|it| (it.key.clone(), it.value.clone()));
         (outcome.digest, Vec::from_iter(settings))

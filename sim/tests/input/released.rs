@@ -124,7 +124,8 @@ fn plan_of_format_2_opens_whole() {
     let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let values = |text: &str| text.lines().filter(is_value).map(String::from).collect::<Vec<_>>();
     // The first `tool` is the version that writes the file.
-    let text = text.replacen("0.1.0", env!("CARGO_PKG_VERSION"), 1);
+    let text =
+        text.replacen("0.1.0", env!("CARGO_PKG_VERSION"), 1).replace("format = 2", "format = 3");
     assert_eq!(values(&written), values(&text));
     assert!(text.contains("survivors = \"sampled\"") && text.contains("[[final_survivors]]"));
 }
@@ -133,10 +134,10 @@ fn plan_of_format_2_opens_whole() {
 fn plan_of_format_3_opens_whole() {
     let text = fs::read_to_string(released_sample_path("plan_3.toml")).unwrap();
     let registry = crate::tank::builtin_registry();
-    let (plan, anchors) = Plan::parse_with_anchors("plan_3.toml", &text, &registry, 1).unwrap();
-    assert!(anchors.as_ref().is_some_and(|it| it.cause.is_some() && !it.by_fault.is_empty()));
+    let plan = Plan::parse("plan_3.toml", &text, &registry, 1).unwrap();
+    assert!(plan.anchors.as_ref().is_some_and(|it| it.cause.is_some() && !it.by_fault.is_empty()));
     let text = text.replacen("0.2.0", env!("CARGO_PKG_VERSION"), 1);
-    assert_eq!(plan.to_toml_with_anchors(anchors.as_ref()), text);
+    assert_eq!(plan.to_toml(), text);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEven
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{CheckDefinition, PropertyKind, Registry, define_node};
-use kernel::run::{Options, leak, run};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
 
@@ -205,7 +205,8 @@ fn groups_sharing_a_log_stay_isolated_and_converge() {
     let mut installed = 0;
     let mut reached = BTreeMap::<String, u64>::new();
     for seed in 0..SEED_COUNT {
-        let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let outcome =
+            run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
         assert!(
             metric_count(&outcome, "applied_by_every_group") >= ENTRIES_PER_GROUP,
@@ -220,7 +221,7 @@ fn groups_sharing_a_log_stay_isolated_and_converge() {
             *reached.entry(name.clone()).or_default() += times;
         }
         let perturbed = Options { perturbed: true, other_wall: true, ..Options::seed(seed) };
-        let again = run(&scenario, registry, &perturbed).unwrap();
+        let again = run_seed(&scenario, registry, &perturbed, Hooks::default()).unwrap();
         assert_eq!(again.digest, outcome.digest, "seed {seed}");
         assert_ne!(again.canary, outcome.canary, "the perturbation should change the hash keys");
     }
@@ -240,7 +241,13 @@ fn injected_bug_is_caught_with_several_groups() {
     let scenario = Library::discover(registry).load("sim/tests/scenarios/groups.toml", &[]);
     let scenario = Arc::new(scenario.unwrap_or_else(|e| panic!("{e:?}")));
     let bugs = vec!["ack_before_fsync".to_string()];
-    let outcome = run(&scenario, registry, &Options { plants: bugs, ..Options::seed(0) }).unwrap();
+    let outcome = run_seed(
+        &scenario,
+        registry,
+        &Options { plants: bugs, ..Options::seed(0) },
+        Hooks::default(),
+    )
+    .unwrap();
     let found: Vec<&str> = outcome.violations.iter().map(|v| v.check.as_str()).collect();
     assert!(found.contains(&"fsync_before_ack"), "{:?}", outcome.violations);
 }

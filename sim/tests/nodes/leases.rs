@@ -16,7 +16,7 @@ use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEven
 use kernel::library::Library;
 use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{CheckDefinition, PropertyKind, Registry, define_node};
-use kernel::run::{Options, leak, run};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use kernel::scenario::Scenario;
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
@@ -209,7 +209,8 @@ fn leases_are_mutually_exclusive() {
     let registry = leak(registry());
     let scenario = load_leases_scenario(registry, &[]);
     for seed in 0..SEED_COUNT {
-        let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let outcome =
+            run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
         assert!(metric_count(&outcome, "transfers") >= 3, "seed {seed}");
         assert!(metric_count(&outcome, "lease_reads") >= 100, "seed {seed}");
@@ -225,7 +226,8 @@ fn graceful_stop_without_faults_loses_no_proposals() {
     let scenario = load_leases_scenario(registry, &no_faults);
     let mut stops = 0;
     for seed in 0..SEED_COUNT {
-        let outcome = run(&scenario, registry, &Options::seed(seed)).unwrap();
+        let outcome =
+            run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.violations);
         let seed_stops = metric_count(&outcome, "stops");
         let ok = metric_count(&outcome, "ok_at_stop");
@@ -242,7 +244,12 @@ fn lease_kept_during_a_transfer_is_caught() {
     let scenario = load_leases_scenario(registry, &[]);
     let caught = (0..SEED_COUNT).any(|seed| {
         let bugs = vec!["lease_survives_transfer".to_string()];
-        let outcome = run(&scenario, registry, &Options { plants: bugs, ..Options::seed(seed) });
+        let outcome = run_seed(
+            &scenario,
+            registry,
+            &Options { plants: bugs, ..Options::seed(seed) },
+            Hooks::default(),
+        );
         outcome.unwrap().violations.iter().any(|v| v.check == "exclusive")
     });
     assert!(caught);

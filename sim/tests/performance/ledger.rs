@@ -11,12 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::{Chunks, Conn, DeliveryMode, Host, IoClass, Members, Mutex, OpenMode, Work};
 use kernel::event::OpOutcome;
-use kernel::internal::idle_observer;
 use kernel::library::Library;
-use kernel::observe::RunObservers;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::observe::{RunObservers, idle_observer};
+use kernel::outcome::Outcome;
 use kernel::registry::{NoParams, Registry, define_node, define_workload};
-use kernel::run::{Options, leak, run_with_evidence};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio_real::sync::oneshot;
 
@@ -200,7 +199,7 @@ impl WorkloadRun for Writers {
 }
 
 /// Runs the service under an observer.
-pub fn run_ledger(costs: &Costs) -> OutcomeWithEvidence {
+pub fn run_ledger(costs: &Costs) -> Outcome {
     let registry = leak(Registry {
         nodes: vec![define_node("ledger", "A log.", &[], &[], |_| Ok(()), run_node)],
         workloads: vec![define_workload("writers", "", |_: NoParams| Ok(Writers))],
@@ -229,5 +228,5 @@ pub fn run_ledger(costs: &Costs) -> OutcomeWithEvidence {
     let scenario = Library::discover(registry).load(path.to_str().unwrap(), &settings);
     let scenario = Arc::new(scenario.unwrap_or_else(|error| panic!("{error:?}")));
     let observers = RunObservers { observer: Some(idle_observer()), reached_ns: None };
-    run_with_evidence(&scenario, registry, &Options::seed(1), observers).unwrap()
+    run_seed(&scenario, registry, &Options::seed(1), Hooks::observed(observers)).unwrap()
 }

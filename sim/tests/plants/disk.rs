@@ -56,7 +56,7 @@ fn correct_node_passes_with_failing_disks_and_torn_writes() {
 #[ignore = "slow tier"]
 fn correct_node_fails_only_if_disks_may_lose_fsynced_data() {
     let args = "sim/tests/scenarios/forgetful_disks.toml --seeds 0..60";
-    let spared = failed_checks_in_sweep("spared", &format!("{args} --set atlas.forgets=0"));
+    let spared = failed_checks_in_sweep("spared", &format!("{args} --set tolerates.forgets=0"));
     assert_eq!(spared, BTreeSet::new(), "with `forgets=0`, no host should lose fsynced data");
     let caught = failed_checks_in_sweep("forgot", args);
     assert!(!caught.is_empty(), "no check failed, although two of three voters lose fsynced data");

@@ -19,7 +19,7 @@ use kernel::claims::layout::ReportLayout;
 use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
 use kernel::library::Library;
 use kernel::registry::Registry;
-use kernel::run::{Options, leak, run};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use kernel::scenario::Scenario;
 
 use crate::program::{
@@ -111,7 +111,8 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
 /// Returns the value of each predicted row with seed 0. For a row with several metrics, this is the
 /// last divided by the first.
 fn simulate_predicted_claims(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
-    let outcome = run(scenario, registry(), &Options::seed(0)).expect("the scenario runs");
+    let outcome = run_seed(scenario, registry(), &Options::seed(0), Hooks::default())
+        .expect("the scenario runs");
     let metric = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
     let value_of = |row: &ClaimRow| match &row.simulated {
         SimulatedQuantity::Measure(name, _) => metric(name),

@@ -79,7 +79,7 @@ fn every_test_file_is_compiled() {
     let tests =
         ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
     let mut problems = undeclared_modules("sim/tests", "main.rs");
-    let separate_crates = ["released_api/", "programs/conform/", "sweeps/fixtures/", "libraries/"];
+    let separate_crates = ["programs/conform/", "sweeps/fixtures/", "libraries/"];
     problems.retain(|line| !separate_crates.iter().any(|directory| line.contains(directory)));
     problems.extend(tests.iter().flat_map(|top| undeclared_modules(top, "main.rs")));
     assert_no_problems(problems);

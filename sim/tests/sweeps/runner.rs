@@ -150,7 +150,7 @@ fn seed_that_kills_its_worker_fails_alone() {
         ("aborts", "died", "worker died (signal 6: SIGABRT), twice", &[]),
         ("overflows_stack", "died", "worker died (signal 6: SIGABRT): stack overflow, twice", &[]),
         ("takes_memory", "memory", "out of memory (--memory)", &["--memory=256MiB"]),
-        ("hangs", "time", "after 1s of wall time (--seed-timeout), twice", &["--patience=1s"]),
+        ("hangs", "time", "after 1s of wall time (--seed-timeout), twice", &["--seed-timeout=1s"]),
         ("exits", "died", "worker died (signal 6: SIGABRT), twice", &[]),
     ];
     let mut fatal = Vec::new();

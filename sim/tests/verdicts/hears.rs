@@ -10,7 +10,7 @@ use kernel::check::{
 use kernel::library::Library;
 use kernel::outcome::Outcome;
 use kernel::registry::{CheckDefinition, MakeCheck, Registry};
-use kernel::run::{Options, leak, run};
+use kernel::run::{Options, leak};
 
 use crate::tank;
 

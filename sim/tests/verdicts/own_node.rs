@@ -11,9 +11,9 @@ use host::{Chunks, Conn, DeliveryMode, File, Host, InjectedBug, IoClass, Members
 use kernel::event::OpOutcome;
 use kernel::library::Library;
 use kernel::observe::RunObservers;
-use kernel::outcome::{OutcomeWithEvidence, Verdict};
+use kernel::outcome::{Outcome, Verdict};
 use kernel::registry::{NoParams, Registry, define_node, define_workload};
-use kernel::run::{Options, leak, run_with_evidence};
+use kernel::run::{Hooks, Options, leak, run_seed};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::program::scratch_dir;
@@ -151,7 +151,7 @@ impl WorkloadRun for Names {
 }
 
 /// Runs all seeds with one check, and with the injected bug `bug` unless it is empty.
-fn run_seeds(workload: &str, check: &str, bug: &str) -> Vec<OutcomeWithEvidence> {
+fn run_seeds(workload: &str, check: &str, bug: &str) -> Vec<Outcome> {
     let registry = leak(Registry {
         nodes: vec![define_node("own", "A store.", INJECTED_BUGS, &[], |_| Ok(()), run_node)],
         workloads: vec![
@@ -182,13 +182,13 @@ fn run_seeds(workload: &str, check: &str, bug: &str) -> Vec<OutcomeWithEvidence>
     let run = |seed| {
         let mut options = Options::seed(seed);
         options.plants.extend((!bug.is_empty()).then(|| bug.to_string()));
-        run_with_evidence(&scenario, registry, &options, RunObservers::default()).unwrap()
+        run_seed(&scenario, registry, &options, Hooks::default()).unwrap()
     };
     (0..SEED_COUNT).map(run).collect()
 }
 
-fn assert_verdicts(runs: &[OutcomeWithEvidence], expected: Verdict) {
-    for OutcomeWithEvidence { outcome, .. } in runs {
+fn assert_verdicts(runs: &[Outcome], expected: Verdict) {
+    for outcome in runs {
         assert_eq!(outcome.verdict, expected, "{:?} {:?}", outcome.violations, outcome.undecided);
     }
 }
@@ -213,7 +213,8 @@ fn lost_and_stale_writes_are_shown_with_the_recorded_names_and_values() {
     {
         let runs = run_seeds("write", check, bug);
         assert_verdicts(&runs, Verdict::Fail);
-        for OutcomeWithEvidence { outcome, evidence, .. } in &runs {
+        for outcome in &runs {
+            let evidence = &outcome.evidence;
             assert_eq!(evidence.violation_kind.as_ref().unwrap().code, code);
             assert!(outcome.violations[0].text.contains(" 70000000"), "{:?}", outcome.violations);
             let table = &evidence.violation_operations;
@@ -232,13 +233,13 @@ fn unknown_operation_name_is_reported_and_never_passes_on_nothing() {
         let runs = run_seeds("store", check, "");
         assert_verdicts(&runs, Verdict::Vacuous);
         let expected = format!("`{check}` ignores operations named `store`");
-        assert!(runs[0].outcome.undecided[0].starts_with(&expected));
+        assert!(runs[0].undecided[0].starts_with(&expected));
 
         // The unknown writes explain what looks like a violation.
         let runs = run_seeds("mixed", check, "");
-        assert!(runs.iter().any(|run| run.outcome.verdict == Verdict::Unknown));
+        assert!(runs.iter().any(|run| run.verdict == Verdict::Unknown));
         for run in runs {
-            assert_ne!(run.outcome.verdict, Verdict::Fail, "{:?}", run.outcome.violations);
+            assert_ne!(run.verdict, Verdict::Fail, "{:?}", run.violations);
             assert!(run.evidence.notes[0].text.starts_with(&expected));
         }
     }

@@ -4,15 +4,16 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kernel::run::{Hooks, run_seed, Options, leak};
 use host::{Addr, Conn, DeliveryMode, Host, IoClass, Listener, Members, Receiver, Sender, Thread};
 use kernel::check::{Check, CheckView, Finding, ObservedEvent};
 use kernel::event::{ClientEvent, OpOutcome};
 use kernel::library::Library;
 use kernel::registry::{CheckDefinition, NoParams, PropertyKind, Registry, node, workload};
-use kernel::run::{Options, leak, run};
 use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::SeedRunner;
@@ -160,7 +161,7 @@ pub fn prepare(job: Job) -> SeedRunner {
     let scenario = Arc::new(Library::builtin(registry).load("job", &[]).expect("a scenario"));
     Box::new(move |seed| {
         COMPLETED_OPS.store(0, Relaxed);
-        let outcome = run(&scenario, registry, &Options::seed(seed)).expect("runs");
+        let outcome = run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).expect("runs");
         assert!(!outcome.failed(), "{:?}", outcome.violations);
         COMPLETED_OPS.load(Relaxed)
     })

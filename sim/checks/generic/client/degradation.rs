@@ -13,27 +13,25 @@ mod warning;
 use std::cell::OnceCell;
 use std::ops::Range;
 
+use calm::{Operations, Timeline};
 use events::{HistoryEvent, ProgramEvent, ReplyEvent};
 use host::settings::Setting;
 use host::{Event, LinePattern, NoteKind};
+use lingering::OutageTracker;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
+use seed::event::{ClientEvent, KernelEvent, Phase};
 use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::{
-    ControlResult, ControlRun, INSPECTION_PHASE, OperationClass, SOAK_PHASE, format_seconds,
-};
+use seed::internal::{ControlResult, ControlRun, OperationClass, format_seconds};
 use seed::registry::CheckDefinition;
+use slowdown::NormalLatencies;
+use warning::Warning;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
 use crate::common::operation_log::{Ending, OperationLog};
 use crate::common::statistics::quantile_metrics;
 use crate::optional::{in_sync_set, leadership};
-use calm::{Operations, Timeline};
-use lingering::OutageTracker;
-use slowdown::NormalLatencies;
-use warning::Warning;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "warns of growth, slowdowns, long outages and elections that no fault explains; measures \
@@ -108,13 +106,13 @@ impl Degradation {
         view: &CheckView<'_>,
     ) {
         match event {
-            KernelEvent::Phase { name: SOAK_PHASE } => self.soak_began_ns = Some(observed.at),
-            KernelEvent::Phase { name: "blackout" } => self.is_after_final_fault = true,
-            KernelEvent::Phase { name: INSPECTION_PHASE } => {
+            KernelEvent::Phase(Phase::Soak) => self.soak_began_ns = Some(observed.at),
+            KernelEvent::Phase(Phase::FinalFault) => self.is_after_final_fault = true,
+            KernelEvent::Phase(Phase::Inspection) => {
                 self.inspection = Some(Inspection::AwaitsService);
                 self.outages.on_new_clients();
             }
-            KernelEvent::Phase { name: "new_clients" } if self.inspection.take().is_none() => {
+            KernelEvent::Phase(Phase::NewClients) if self.inspection.take().is_none() => {
                 self.outages.on_new_clients()
             }
             KernelEvent::Booted { boot: 2.. }

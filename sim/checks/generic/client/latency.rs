@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 use events::HistoryEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, SOAK_PHASE, ServiceEvent};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
+use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, ServiceEvent};
 use seed::registry::CheckDefinition;
 
 use super::blocked_writers::BlockedWriters;
@@ -298,8 +298,8 @@ impl Check for LatencyMetrics {
                     self.blocked_writers.on_unprinted(observed.host, *attempt, &self.outage);
                 }
             }
-            None if starts_phase(observed, "load") => self.load_began_at = Some(observed.at),
-            None if starts_phase(observed, SOAK_PHASE) => {
+            None if starts_phase(observed, Phase::Load) => self.load_began_at = Some(observed.at),
+            None if starts_phase(observed, Phase::Soak) => {
                 self.is_soaking = true;
                 self.end_load(observed.at);
             }

@@ -32,7 +32,7 @@ struct RunOverrideFlags {
     #[arg(long = "mute", value_name = "CHECK")]
     pub mute: Vec<String>,
     /// Select a different task interleaving; everything else about the seed stays the same.
-    #[arg(long, alias = "weave", value_name = "M", default_value_t = 0)]
+    #[arg(long, value_name = "M", default_value_t = 0)]
     pub interleaving: u64,
     /// Follow the seed up to TIME, then make different random choices; N selects the branch.
     #[arg(long, value_name = "TIME:N", value_parser = Branch::parse)]

@@ -35,7 +35,7 @@ pub struct SweepRunnerArgs {
     #[command(flatten)]
     pub tolerance: InconclusiveLimitArgs,
     /// The wall-clock timeout per seed [default: 60s; 1h for external programs].
-    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub seed_timeout: Option<Duration>,
     /// Write a self-contained HTML report of the failures.
     #[arg(long, value_name = "FILE.html")]

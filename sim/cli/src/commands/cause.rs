@@ -10,9 +10,8 @@ use host::unit::parse_duration;
 use kernel::cause::{CauseSearchConfig, CauseSearchResult};
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::run_seed;
 use kernel::outcome::{Outcome, exit};
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use report::interrupt::InterruptHandler;
@@ -56,7 +55,7 @@ fn u64_parser() -> clap::builder::RangedU64ValueParser<u64> {
 pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Short)?;
-    let outcome = run_seed(session, &scenario, &options, "")?;
+    let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
     let costs =
         kernel::internal::save_costs_of_run(session, &scenario, options.seed, &outcome.digest)?;
     let overrides = args.changes.with_costs(costs.as_deref());

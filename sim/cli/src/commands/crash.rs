@@ -51,7 +51,7 @@ pub struct CrashArgs {
     #[arg(long)]
     pub check: Option<String>,
     /// What a power loss can do to unsynced operations [default: ext4 for a command, else the scenario's].
-    #[arg(long, alias = "model", value_name = "MODEL", value_parser = crash_model_parser())]
+    #[arg(long, value_name = "MODEL", value_parser = crash_model_parser())]
     pub crash_model: Option<CrashModel>,
     /// The most power losses to try; above it, a sample is [default: 20000, or 200 for a scenario].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]

@@ -36,7 +36,7 @@ pub struct PlantsArgs {
     #[arg(long, value_name = "TIME", value_parser = host::unit::parse_duration, default_value = "5s")]
     pub shrink_budget: Duration,
     /// Aim faults at the sites of earlier runs, as `sweep --search` does.
-    #[arg(long = "search", alias = "guided")]
+    #[arg(long = "search")]
     pub guided: bool,
     /// The number of parallel runs [default: one per core].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]

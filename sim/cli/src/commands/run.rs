@@ -14,18 +14,19 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use debug::ProgramDebugging;
 use kernel::breakpoint::EventBreakpoint;
 use kernel::cause::CauseSearchConfig;
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::explanation::{Explainer, Findings};
 use kernel::history::Trace;
-use kernel::internal::{idle_observer, run_seed_attached, save_costs_of_run, with_sites};
-use kernel::observe::{Observer, RunObservers};
+use kernel::internal::save_costs_of_run;
+use kernel::observe::{Observer, RunObservers, idle_observer};
 use kernel::origin::RunProvenance;
-use kernel::outcome::{Outcome, OutcomeWithEvidence};
+use kernel::outcome::Outcome;
 use kernel::replay::ReplayComparison;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::scenario::Scenario;
 use kernel::search::AIM_KEY;
 use kernel::session::Session;
@@ -41,7 +42,6 @@ use report::terminal::{defer_error, print_stderr, print_stdout};
 
 use super::cause;
 use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
-use debug::ProgramDebugging;
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -121,7 +121,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         &RunArgs { changes: changes.unwrap_or_else(|| args.changes.clone()), ..args.clone() };
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let prints_sites = args.format == OutputFormat::Json && args.trace == Some(TraceLevel::Full);
-    let scenario = if prints_sites { Arc::new(with_sites(&scenario, None)) } else { scenario };
+    let scenario = if prints_sites { Arc::new(scenario.with_sites(None)) } else { scenario };
     let options =
         session.run_options(&scenario, args.seed, &args.changes, required_trace_level(args))?;
     let window = if args.keep_trace.is_some() { 0..u64::MAX } else { 0..0 };
@@ -155,20 +155,17 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let run_time = started_at.elapsed();
     defer_error(debugging.finish());
     files.finish(&mut run);
-    search.iter().for_each(|search| search.correct_verdict(&mut run.outcome));
+    search.iter().for_each(|search| search.correct_verdict(&mut run));
     let mut costs = None;
-    defer_error(
-        save_costs_of_run(session, &scenario, seed, &run.outcome.digest).map(|it| costs = it),
-    );
+    defer_error(save_costs_of_run(session, &scenario, seed, &run.digest).map(|it| costs = it));
     let replay_overrides = args.changes.with_costs(costs.as_deref());
     let with_trace = matches!(args.trace, Some(TraceLevel::Short | TraceLevel::Full));
     let is_human = args.format == OutputFormat::Human;
     if is_human {
         let opening = RunReport {
             override_args: replay_overrides.to_shell_arguments(),
-            evidence: &run.evidence,
             with_trace,
-            ..RunReport::new(session, &args.scenario, &scenario, &run.outcome)
+            ..RunReport::new(session, &args.scenario, &scenario, &run)
         };
         print_stdout(&opening.render_opening());
     }
@@ -191,7 +188,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             explain::add_notes(&explainer, &mut run, run_time)?;
         }
     }
-    let outcome = &run.outcome;
+    let outcome = &run;
     session.check_metric_columns(&scenario, outcome)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
@@ -222,9 +219,8 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
         override_args: replay_overrides.to_shell_arguments(),
-        evidence: &run.evidence,
         findings: &findings,
-        fix_outcome: fix_run.as_ref().map(|fix_run| &fix_run.outcome),
+        fix_outcome: fix_run.as_ref(),
         series: Some(&series),
         fix_series: fix_series.as_ref(),
         breakdown: run.breakdown.as_ref(),
@@ -293,16 +289,15 @@ pub fn run_and_print(
     let started_at = Instant::now();
     let (scenario, options, mut run) = load_and_run(session, name_or_path, overrides, seed)?;
     let run_time = started_at.elapsed();
-    let costs = save_costs_of_run(session, &scenario, seed, &run.outcome.digest)?;
+    let costs = save_costs_of_run(session, &scenario, seed, &run.digest)?;
     let overrides = &overrides.with_costs(costs.as_deref());
-    let render = |run: &OutcomeWithEvidence, findings: Option<&Findings>| {
+    let render = |run: &Outcome, findings: Option<&Findings>| {
         let series = run.series.to_series();
         let report = RunReport {
             override_args: overrides.to_shell_arguments(),
-            evidence: &run.evidence,
             metric_filter: MetricFilter::Listed,
             series: Some(&series),
-            ..RunReport::new(session, name_or_path, &scenario, &run.outcome)
+            ..RunReport::new(session, name_or_path, &scenario, &run)
         };
         match findings {
             None => report.render_opening(),
@@ -333,8 +328,8 @@ pub fn run_and_render_notes(
     seed: u64,
 ) -> Result<String, Error> {
     let (scenario, _, run) = load_and_run(session, name_or_path, overrides, seed)?;
-    let report = RunReport::new(session, name_or_path, &scenario, &run.outcome);
-    Ok(RunReport { evidence: &run.evidence, ..report }.render_notes())
+    let report = RunReport::new(session, name_or_path, &scenario, &run);
+    Ok(report.render_notes())
 }
 
 fn load_and_run(
@@ -342,7 +337,7 @@ fn load_and_run(
     name_or_path: &str,
     overrides: &RunOverrides,
     seed: u64,
-) -> Result<(Arc<Scenario>, Options, OutcomeWithEvidence), Error> {
+) -> Result<(Arc<Scenario>, Options, Outcome), Error> {
     let scenario = session.load_scenario(name_or_path, &overrides.settings)?;
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Short)?;
     let debugging = ProgramDebugging::with_core_files(session, &scenario, seed);
@@ -368,7 +363,7 @@ fn run_seed_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
-) -> Result<OutcomeWithEvidence, Error> {
+) -> Result<Outcome, Error> {
     run_seed_with_debugging(session, scenario, options, None, &ProgramDebugging::default())
 }
 
@@ -379,17 +374,19 @@ fn run_seed_with_debugging(
     options: &Options,
     observer: Option<Arc<Mutex<dyn Observer>>>,
     debugging: &ProgramDebugging,
-) -> Result<OutcomeWithEvidence, Error> {
+) -> Result<Outcome, Error> {
     let mut progress = report::run::progress::run_progress_line(scenario, options);
     let reached_ns = Arc::new(AtomicU64::new(0));
     let observers = RunObservers { reached_ns: Some(reached_ns.clone()), observer };
     let attachment = debugging.attachment();
-    let run = || run_seed_attached(session, scenario, options, observers, attachment);
+    let run = || {
+        run_seed(scenario, session.registry, options, Hooks::observed(observers).attach(attachment))
+    };
     let tick = || progress.tick_virtual_time(reached_ns.load(Ordering::Relaxed));
     let outcome =
         if debugging.uses_terminal() { run() } else { run_with_progress_updates(tick, run) };
     progress.clear();
-    outcome
+    Ok(outcome?)
 }
 
 /// Returns the trace level that the requested output needs.

@@ -12,10 +12,11 @@ use clap::Args;
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::{has_images, run_seed_with_evidence, save_costs_in, save_costs_of_run};
-use kernel::outcome::{OutcomeWithEvidence, exit};
+use kernel::internal::{has_images, save_costs_in, save_costs_of_run};
+use kernel::outcome::exit;
 use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
 use kernel::replay::save_plan_or_divert;
+use kernel::run::{Hooks, run_seed};
 use kernel::session::Session;
 use kernel::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use report::interrupt::InterruptHandler;
@@ -61,8 +62,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Ops)?;
     let started = Instant::now();
-    let OutcomeWithEvidence { outcome, evidence, .. } =
-        run_seed_with_evidence(session, &scenario, &options, "")?;
+    let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
     let failure = FailureIdentity::of(&outcome, &scenario)
         .ok_or_else(|| report::shrink::no_failure_error(&outcome))?;
     let is_human = args.format == OutputFormat::Human;
@@ -72,7 +72,6 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
         print_stdout(
             &RunReport {
                 override_args: args.changes.with_costs(costs.as_deref()).to_shell_arguments(),
-                evidence: &evidence,
                 ..page
             }
             .render_verdict_header(),

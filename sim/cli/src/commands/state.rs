@@ -7,9 +7,8 @@ use host::unit::parse_instant;
 use kernel::crash::export::{self, ClusterFiles};
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::run_seed;
 use kernel::outcome::exit;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::session::{Session, require_known_name};
 use report::terminal::{print_stderr, print_stdout};
 use report::text::format_virtual_time;
@@ -61,7 +60,7 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
             let (outcome, files) = ClusterFiles::run(session, &scenario, &options)?;
             (outcome, Some((files, directory)))
         }
-        None => (run_seed(session, &scenario, &options, "")?, None),
+        None => (run_seed(&scenario, session.registry, &options, Hooks::default())?, None),
     };
     let Some(mut snapshot) = outcome.sight else {
         let text = format!(

@@ -60,15 +60,6 @@ impl From<ProtocolArg> for ClientProtocol {
     }
 }
 
-/// Whether an fsync of a file also persists directory entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum JournalModeArg {
-    /// As on ext4, an fsync of a file also persists its directory entry.
-    Ext4,
-    /// Only POSIX guarantees: a directory entry needs an fsync of its directory.
-    Posix,
-}
-
 /// The arguments of `storm`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -157,9 +148,6 @@ pub struct StormArgs {
     /// What a power loss can do to unsynced operations.
     #[arg(long, value_name = "MODEL", value_parser = crash_model_parser(), default_value = "ext4")]
     pub crash_model: CrashModel,
-    /// The released name of --crash-model.
-    #[arg(long, value_enum, default_value = "ext4", hide = true, conflicts_with = "crash_model")]
-    pub journal: JournalModeArg,
     /// Inject only the final fault (see --final-fault).
     #[arg(long)]
     pub calm: bool,
@@ -231,11 +219,7 @@ impl StormArgs {
         storm.env = self.env.clone();
         storm.files_to_copy = self.files.clone();
         storm.copy_project = self.copy_project;
-        storm.crash_model = if self.journal == JournalModeArg::Posix {
-            CrashModel::Posix
-        } else {
-            self.crash_model
-        };
+        storm.crash_model = self.crash_model;
         storm.protocol = self.speaks.map(ClientProtocol::from);
         storm.port = self.port;
         storm.client_command = self.client.clone();

@@ -64,13 +64,13 @@ pub struct StudyArgs {
     #[arg(long)]
     pub fresh: bool,
     /// Write the result to results/studies.
-    #[arg(long, alias = "bless", conflicts_with_all = STUDY_OVERRIDE_FLAGS)]
+    #[arg(long, conflicts_with_all = STUDY_OVERRIDE_FLAGS)]
     pub update_results: bool,
     /// The memory limit per worker process; a seed that exceeds it has no result.
     #[arg(long, value_name = "SIZE", value_parser = parse_memory_limit, default_value = "4GiB")]
     pub memory: Size,
     /// The wall-clock timeout per seed.
-    #[arg(long, alias = "patience", value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION")]
     #[arg(value_parser = parse_duration, default_value = "60s")]
     pub seed_timeout: Duration,
     /// The output format.

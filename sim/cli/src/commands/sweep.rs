@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use host::NoteKind;
 use kernel::error::{Error, worst_exit_code};
-use kernel::internal::{ci_weight, share_of_budget};
+use kernel::internal::share_of_budget;
 use kernel::outcome::exit;
 use kernel::parallel::lock_ignoring_poison;
 use kernel::session::Session;
@@ -166,7 +166,7 @@ fn run_in_sequence(
 ) -> Result<Option<Vec<i32>>, Error> {
     let interrupt = InterruptHandler::install()?;
     let started_at = Instant::now();
-    let weights: Vec<u64> = sweeps.iter().map(|sweep| ci_weight(sweep.scenario()).max(1)).collect();
+    let weights: Vec<u64> = sweeps.iter().map(|sweep| sweep.scenario().ci.weight.max(1)).collect();
     let mut codes = Vec::new();
     for (index, mut sweep) in sweeps.into_iter().enumerate() {
         if let Some(budget) = budget {

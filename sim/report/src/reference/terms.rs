@@ -8,12 +8,10 @@ use crate::glossary::{self, GlossaryEntry};
 
 /// Spellings that remain in flags, keys or JSON fields, each with the name that is taught.
 pub(crate) const OTHER_SPELLINGS: &[(&str, &str)] = &[
-    ("atlas", "tolerates"),
     ("blackout", "final fault"),
     ("no leader", "outage"),
     ("cure", "fix"),
     ("document", "claim.report"),
-    ("guided", "search"),
     ("journal", "crash model"),
     ("measure", "metric"),
     ("plant", "injected bug"),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use kernel::error::Error;
 use kernel::files::{check_writable, write_atomically};
 use kernel::observe::Observer;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use kernel::parallel::lock_ignoring_poison;
 
 use super::html;
@@ -65,7 +65,7 @@ impl<'a> RunOutputFiles<'a> {
 
     /// Completes the Perfetto trace and writes the history. A history in the run's evidence takes
     /// precedence over the recorded one.
-    pub fn finish(&mut self, run: &mut OutcomeWithEvidence) {
+    pub fn finish(&mut self, run: &mut Outcome) {
         let Some(recorder) = &self.recorder else { return };
         let mut recorder = lock_ignoring_poison(recorder);
         let (recording, traced) = recorder.finish(run);

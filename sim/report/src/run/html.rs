@@ -68,12 +68,12 @@ pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -
 
 fn page_with_header(report: &RunReport<'_>) -> HtmlPage {
     let o = report.outcome;
-    let death = report.evidence.death.as_ref();
+    let death = report.outcome.evidence.death.as_ref();
     let sentence =
         |message: &str| escaped_text(&truncate_with_ellipsis(message, MESSAGE_CHARS_MAX));
     let changes = Html::element("code", "", [sentence(&report.override_args)]);
     let labels = HostLabels::of(report.scenario);
-    let first = report.evidence.first_failure.iter().map(|it| {
+    let first = report.outcome.evidence.first_failure.iter().map(|it| {
         let text = labels.label_sentence(&it.text);
         sentence(&format!("first, at {}: {text}; then ", format_seconds(it.at_ns)))
     });
@@ -212,7 +212,7 @@ fn build_diagram_data<'a>(report: &RunReport<'a>) -> DiagramData<'a> {
         groups: HostLabels::of(report.scenario),
         story: timeline.collect(),
         faults: faults.collect(),
-        operations: &report.evidence.violation_operations,
+        operations: &report.outcome.evidence.violation_operations,
         faults_left_out: omitted,
         violations: violations.collect(),
     }

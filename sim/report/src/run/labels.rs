@@ -16,7 +16,7 @@ pub struct HostLabels(BTreeMap<String, String>);
 impl HostLabels {
     /// Reads the groups of `scenario`.
     pub fn of(scenario: &Scenario) -> HostLabels {
-        HostLabels(kernel::internal::groups_by_host(scenario))
+        HostLabels(scenario.groups_by_host())
     }
 
     /// Returns `n2/db` for the host `n2` of the group `db`.

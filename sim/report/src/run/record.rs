@@ -8,16 +8,14 @@ mod perfetto;
 mod recording;
 mod spans;
 
-use kernel::Time;
-use kernel::observe::{ObservedActivity, Observer};
-use kernel::outcome::OutcomeWithEvidence;
-
 pub use history::JepsenHistory;
+use kernel::Time;
+use kernel::error::Error;
+use kernel::observe::{ObservedActivity, Observer};
+use kernel::outcome::Outcome;
 pub use perfetto::PerfettoWriter;
 pub use recording::RunRecording;
 use spans::SpanBuilder;
-
-use kernel::error::Error;
 
 /// The observer of the `run` command. It forwards events to the requested outputs.
 #[derive(Default)]
@@ -42,11 +40,8 @@ impl RunRecorder {
 
     /// Ends all open spans, completes the Perfetto trace, and returns the recording, and whether the
     /// trace was written.
-    pub fn finish(
-        &mut self,
-        run: &OutcomeWithEvidence,
-    ) -> (Option<RunRecording>, Result<(), Error>) {
-        self.span_builder.end_all(run.outcome.virtual_ns);
+    pub fn finish(&mut self, run: &Outcome) -> (Option<RunRecording>, Result<(), Error>) {
+        self.span_builder.end_all(run.virtual_ns);
         self.flush_spans();
         (self.recording.take(), self.perfetto.take().map_or(Ok(()), |it| it.finish(run)))
     }

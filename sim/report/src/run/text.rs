@@ -15,7 +15,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::evidence::{CheckEvidence, NoteKind};
+use kernel::evidence::NoteKind;
 use kernel::explanation::Findings;
 use kernel::internal::{RunSeries, TimeBreakdown, drawn_settings};
 use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
@@ -41,8 +41,6 @@ use kernel::session::Session;
 
 pub use evidence::format_labelled;
 
-/// The default for runs whose evidence was not kept.
-static NO_EVIDENCE: LazyLock<CheckEvidence> = LazyLock::new(CheckEvidence::default);
 /// The default for runs that were not replayed.
 static NO_FINDINGS: LazyLock<Findings> = LazyLock::new(Findings::default);
 
@@ -62,8 +60,6 @@ pub struct RunReport<'a> {
     pub override_args: String,
     /// The result of the run.
     pub outcome: &'a Outcome,
-    /// The evidence for the verdict.
-    pub evidence: &'a CheckEvidence,
     /// What replays of a failing run have found.
     pub findings: &'a Findings,
     /// The result of the scenario's fix (`shows.cure`) with the same seed.
@@ -123,7 +119,6 @@ impl<'a> RunReport<'a> {
             registry: session.registry,
             override_args: String::new(),
             outcome,
-            evidence: &NO_EVIDENCE,
             findings: &NO_FINDINGS,
             fix_outcome: None,
             series: None,
@@ -152,7 +147,7 @@ impl<'a> RunReport<'a> {
     }
 
     fn render_body(&self) -> String {
-        let notes = reported_notes(self.outcome, self.evidence);
+        let notes = reported_notes(self.outcome);
         match self.deciding_violation() {
             Some(violation) => self.render_failure(violation, &notes),
             None => self.render_overview(&notes),
@@ -171,7 +166,7 @@ impl<'a> RunReport<'a> {
     /// Renders only the hosts' notes: crashes, hints and refused syscalls. Replay risks are omitted,
     /// because this follows the summary of a sweep, which has them.
     pub fn render_notes(&self) -> String {
-        let mut notes = reported_notes(self.outcome, self.evidence);
+        let mut notes = reported_notes(self.outcome);
         notes.retain(|note| note.kind != NoteKind::ReplayRisk);
         let labels = HostLabels::of(self.scenario);
         let mut parts = notes::render_crashes(&notes, &labels, true);
@@ -219,7 +214,10 @@ impl<'a> RunReport<'a> {
     pub(crate) fn verdict_and_class(&self) -> String {
         let word = verdict_label(self.outcome.verdict);
         let Some(class) = self.outcome.class else { return word };
-        format!("{word}  {}", death::class_label(class.word(), self.evidence.death.as_ref()))
+        format!(
+            "{word}  {}",
+            death::class_label(class.word(), self.outcome.evidence.death.as_ref())
+        )
     }
 
     /// Returns the violation that decides the verdict: the first that is not an expected symptom.
@@ -240,11 +238,11 @@ impl<'a> RunReport<'a> {
         let description = self.invariant_of(v).map_or(String::new(), |about| {
             wrap_text(&format!("{}: {about}", self.colour_mode.bold(&v.check)), 2, 120)
         });
-        let text = death::describe(&v.text, self.evidence.death.as_ref());
+        let text = death::describe(&v.text, self.outcome.evidence.death.as_ref());
         let labels = HostLabels::of(self.scenario);
         let labelled =
             |v: &Violation, text| Violation { text: labels.label_sentence(text), ..v.clone() };
-        let first_failure = self.evidence.first_failure.as_ref();
+        let first_failure = self.outcome.evidence.first_failure.as_ref();
         let first = first_failure.map_or(String::new(), |it| {
             let label = format!("first, at {}", format_seconds(it.at_ns));
             format_labelled(&label, &labels.label_sentence(&it.text)) + "\n"
@@ -350,7 +348,7 @@ impl<'a> RunReport<'a> {
             .outcome
             .violations
             .first()
-            .filter(|_| !self.evidence.violation_operations.is_empty());
+            .filter(|_| !self.outcome.evidence.violation_operations.is_empty());
         if let Some(violation) = self.deciding_violation().or(of_operations) {
             let (events, selection) = self.relevant_events(violation, BTreeSet::new(), max_lines);
             (events.into(), selection)
@@ -404,7 +402,7 @@ pub(crate) fn fault_table_cells(f: &FiredFault) -> Vec<String> {
 
 /// Describes the unsynced file data that a power loss discarded. Empty if nothing was unsynced.
 fn describe_data_loss(f: &FiredFault) -> String {
-    let files: Vec<_> = f.survivors.iter().flat_map(|(_, files)| files).collect();
+    let files: Vec<_> = f.survivors.iter().flatten().flat_map(|(_, files)| files).collect();
     if files.is_empty() {
         return String::new();
     }

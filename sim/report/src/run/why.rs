@@ -8,15 +8,15 @@ use kernel::internal::{
     Lapse, LapseKind, OperationShares, Quantity, Queue, RunSeries, Share, Shares, TimeBreakdown,
     Wait,
 };
-use kernel::outcome::{Outcome, OutcomeWithEvidence};
+use kernel::outcome::Outcome;
 use serde::Serialize;
+use wording::{class_name, describe_repeats, describe_share};
 
 use super::curves::format_millis;
 use super::labels::HostLabels;
 use crate::glossary::checked_glossary_term;
 use crate::table::wrap_text;
 use crate::text::format_seconds;
-use wording::{class_name, describe_repeats, describe_share};
 
 const SHARES_MAX: usize = 6;
 /// Smaller shares are listed together.
@@ -98,11 +98,9 @@ pub(crate) fn resource_use(breakdown: &TimeBreakdown, series: &RunSeries) -> Vec
 }
 
 /// The section that `run --why` appends to the report of a run without a violation.
-pub fn render_why_section(why: Why<'_>, fix: Option<&OutcomeWithEvidence>) -> String {
+pub fn render_why_section(why: Why<'_>, fix: Option<&Outcome>) -> String {
     let mut text = format!("\n{}\n{}", const { checked_glossary_term("why") }, why.render());
-    if let Some((fix, breakdown)) =
-        fix.and_then(|fix| Some((&fix.outcome, fix.breakdown.as_ref()?)))
-    {
+    if let Some((fix, breakdown)) = fix.and_then(|fix| Some((fix, fix.breakdown.as_ref()?))) {
         let changes = changes::compare([why.breakdown, breakdown], why.labels);
         if !changes.is_empty() {
             let table = changes::render_changes(&changes, ["this run", "the fix"]);

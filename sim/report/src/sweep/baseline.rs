@@ -9,7 +9,8 @@ use host::statistics::quantile;
 use kernel::error::Error;
 use kernel::files::{check_writable, update_locked};
 use kernel::history::Trace;
-use kernel::internal::{Share, run_seed_with_breakdown};
+use kernel::internal::Share;
+use kernel::run::{Hooks, run_seed};
 use kernel::session::Session;
 use kernel::sweep::SweepResult;
 use kernel::sweep::baseline::{
@@ -125,7 +126,9 @@ fn trace(
             &result.run_spec.overrides,
             Trace::Off,
         )?;
-        let breakdown = run_seed_with_breakdown(session, &result.scenario, &options)?.breakdown;
+        let breakdown =
+            run_seed(&result.scenario, session.registry, &options, Hooks::with_breakdown())?
+                .breakdown;
         for class in breakdown.iter().flat_map(|it| &it.operations) {
             let parts = TracedOperations::of(class.class)
                 .into_iter()

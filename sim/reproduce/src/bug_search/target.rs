@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::internal::run_seed_with_evidence;
 use kernel::parallel::ShouldStopFn;
 use kernel::result::SeedResult;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::scenario::Scenario;
 use kernel::search::{AimedRun, Planner, SiteMemory};
 use kernel::session::{Session, require_known_name};
@@ -131,14 +130,15 @@ impl TargetBug {
             };
             let context = format!("{}: seed {seed} of {}", self.name, scenario.name);
             let run =
-                run_seed_with_evidence(session, &scenario, &self.run_options(seed), &context)?;
+                run_seed(&scenario, session.registry, &self.run_options(seed), Hooks::default())
+                    .map_err(|error| Error::of_run(&context, &error))?;
             if guided {
                 let mut result = SeedResult::of(&run);
                 result.seed = number;
                 result.aimed.clone_from(&aimed);
                 planners[at].learn(&result);
             }
-            Ok(FailureIdentity::of(&run.outcome, &scenario).map(|failure| BugCatch {
+            Ok(FailureIdentity::of(&run, &scenario).map(|failure| BugCatch {
                 failed_check: failure.check,
                 seed,
                 scenario_index: at,

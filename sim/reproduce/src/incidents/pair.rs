@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use kernel::error::{Error, worst_exit_code};
 use kernel::history::Trace;
-use kernel::internal::run_seed;
 use kernel::library::IncidentEntry;
 use kernel::outcome::Outcome;
-use kernel::run::format_metric;
+use kernel::run::{Hooks, format_metric, run_seed};
 use kernel::scenario::{Scenario, Symptom};
 use kernel::session::Session;
 
@@ -27,7 +26,8 @@ impl IncidentRunPair {
     ) -> Result<IncidentRunPair, Error> {
         let outcome = |scenario: &Arc<Scenario>, trace| {
             let options = session.run_options(scenario, Some(seed), &Default::default(), trace)?;
-            run_seed(session, scenario, &options, &incident.name)
+            run_seed(scenario, session.registry, &options, Hooks::default())
+                .map_err(|error| Error::of_run(&incident.name, &error))
         };
         let scenario = session.load_scenario(&incident.name, &[])?;
         let fix = session.load_scenario(&incident.cure, &[])?;

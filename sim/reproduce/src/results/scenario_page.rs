@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use kernel::error::Error;
 use kernel::history::Trace;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use kernel::parallel::parallel_map;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::scenario::Scenario;
 use kernel::session::Session;
 use kernel::sweep::batch::{ScenarioRuns, ScenarioSeeds};
@@ -45,19 +45,17 @@ pub(super) fn generate_scenario_page(
     let run = |index: usize| {
         let (scenario, trace) = requests[index];
         let options = Options { trace, ..Options::seed(EXAMPLE_SEED) };
-        kernel::run::run_with_evidence(scenario, session.registry, &options, Default::default())
-            .map_err(Error::invalid_data)
+        run_seed(scenario, session.registry, &options, Hooks::default()).map_err(Error::from)
     };
     let mut examples = parallel_map(requests.len(), requests.len(), run).into_iter();
-    let OutcomeWithEvidence { outcome, evidence, series, .. } =
-        examples.next().expect("the scenario has run")?;
+    let outcome = examples.next().expect("the scenario has run")?;
+    let series = &outcome.series;
     let series = series.to_series();
     let fix = examples.next().transpose()?;
     let fix_series = fix.as_ref().map(|fix| fix.series.to_series());
     session.check_metric_columns(scenario, &outcome)?;
     let report = RunReport {
-        evidence: &evidence,
-        fix_outcome: fix.as_ref().map(|fix| &fix.outcome),
+        fix_outcome: fix.as_ref(),
         series: Some(&series),
         fix_series: fix_series.as_ref(),
         colour_mode: ColourMode::Off,

@@ -13,7 +13,6 @@ use std::path::Path;
 use kernel::error::Error;
 use kernel::files::write_atomically;
 use kernel::hash::short_hash;
-use kernel::internal::explicit_settings;
 use kernel::outcome::exit;
 use kernel::parallel::ShouldStopFn;
 use kernel::session::Session;
@@ -38,7 +37,7 @@ fn hash_study_inputs(session: &Session, name: &str) -> Result<String, Error> {
     let mut text = session.library.study_text(name)?;
     for cell in 0..loaded.cell_params.len() {
         let scenario = loaded.load_cell_scenario(session, cell)?;
-        for setting in explicit_settings(&scenario) {
+        for setting in scenario.explicit_settings() {
             text += &format!("\n{}={}", setting.key, setting.value);
         }
     }

@@ -7,22 +7,18 @@ use std::sync::Arc;
 use host::internal::minimise::minimise;
 use seed::Time;
 use seed::history::Trace;
-use seed::internal::{
-    Anchor, Anchors, BootStage, ReachedSite, RunError, SiteAnchor, SiteKind, site_stem, with_visits,
-};
-use seed::outcome::OutcomeWithEvidence;
+use seed::internal::{Anchor, Anchors, BootStage, ReachedSite, SiteAnchor, SiteKind, site_stem};
+use seed::outcome::Outcome;
 use seed::plan::{FiredFault, Plan};
 use seed::registry::Registry;
-use seed::run::Options;
+use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
 
 use super::roles::node_index;
 use super::search::{ROUND_SIZE, has_held, is_expected, run_round};
 use super::variation::{RequiredSite, SeenSites, Subject};
-use crate::anchored_plan::AnchoredPlan;
 use crate::parallel::ShouldStopFn;
-use crate::replayer::default_seed_timeout;
-use crate::replayer::{Replayer, WORK_PER_SECOND, work_of};
+use crate::replayer::{Replayer, WORK_PER_SECOND, default_seed_timeout, work_of};
 use crate::root_cause::{examine, files_of};
 use crate::session::Session;
 use crate::shrink::ShrinkResult;
@@ -57,11 +53,11 @@ pub fn anchor_failure(
     plan: Plan,
     jobs: usize,
     stop: ShouldStopFn<'_>,
-) -> AnchoredPlan {
+) -> Plan {
     let options = Options { trace: Trace::Off, window: 0..0, look_at: None, ..options.clone() };
     let replayer = Replayer::new(registry, stop, default_seed_timeout(scenario));
     let anchors = find_anchors(&replayer, scenario, &options, &plan, jobs);
-    AnchoredPlan { plan, anchors: anchors.ok().flatten() }
+    Plan { anchors: anchors.ok().flatten(), ..plan }
 }
 
 impl ShrinkResult {
@@ -90,24 +86,22 @@ fn find_anchors(
 ) -> Result<Option<Anchors>, RunError> {
     let Some(expect) = &plan.expect else { return Ok(None) };
     let options_with = |indices: &[usize]| {
-        let mut exact: Vec<_> = indices.iter().rev().map(|it| plan.exact[*it].clone()).collect();
-        exact.extend(plan.exact.iter().filter(|it| it.is_final_loss()).cloned());
+        let exact = indices.iter().rev().map(|it| plan.exact[*it].clone()).collect();
         Options { plan: Some(Plan { exact, ..plan.clone() }), ..options.clone() }
     };
     // The latest faults are dropped first, because that leaves the run the same for longest.
-    let all: Vec<usize> =
-        (0..plan.exact.len()).rev().filter(|it| !plan.exact[*it].is_final_loss()).collect();
+    let all: Vec<usize> = (0..plan.exact.len()).rev().collect();
     let needed = minimise(&all, &mut |indices: &[usize]| {
         let run = (replayer.work() < DROPPING_WORK_MAX)
             .then(|| replayer.run(scenario, &options_with(indices)).ok())??;
         Some(is_expected(expect, &run, scenario))
     });
     let needed_options = options_with(&needed.items);
-    let run = replayer.run(&Arc::new(with_visits(scenario)), &needed_options)?;
+    let run = replayer.run(&Arc::new(scenario.with_visits()), &needed_options)?;
     if !is_expected(expect, &run, scenario) {
         return Ok(None);
     }
-    let cause = (work_of(run.outcome.polls, run.syscalls) <= EXAMINED_WORK_MAX)
+    let cause = (work_of(run.polls, run.syscalls) <= EXAMINED_WORK_MAX)
         .then(|| examine(replayer, scenario, &needed_options, &run))
         .transpose()?;
     let critical_site = cause.as_ref().and_then(|cause| cause.site.as_deref());
@@ -204,7 +198,7 @@ fn run_trials(
 
 /// The anchors of the faults of `run`, by their `indices` in `plan`.
 fn anchors_of(
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
     plan: &Plan,
     indices: &[usize],
     critical_site: Option<&str>,
@@ -212,7 +206,7 @@ fn anchors_of(
     let mut anchors = BTreeMap::new();
     let mut previous_at = run.load_began_ns;
     let mut required = None;
-    for (fault, leader) in run.outcome.fired.iter().zip(&run.leaders_at_faults) {
+    for (fault, leader) in run.fired.iter().zip(&run.leaders_at_faults) {
         let is_same = |index: &&usize| {
             let planned = &plan.exact[**index];
             (&planned.kind, &planned.hosts, planned.origin)
@@ -225,7 +219,7 @@ fn anchors_of(
         };
         let sites = run.sites.iter().flatten();
         let candidates =
-            sites.filter_map(|site| site_anchor(site, fault, previous_at, run.outcome.load_ns));
+            sites.filter_map(|site| site_anchor(site, fault, previous_at, run.load_ns));
         // Several sites may share an instant, which an edit would pull apart.
         let rank = |(coincidence, site): &(f64, SiteAnchor)| {
             let is_critical = critical_site.is_some_and(|it| it == site_stem(&site.name));

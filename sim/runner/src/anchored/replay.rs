@@ -40,13 +40,12 @@ impl PlanSearch {
             return Ok(None);
         };
         let scenario = &session.load_scenario(scenario_name, &overrides.settings)?;
-        let anchored = session.load_anchored_plan(path, scenario)?;
-        let Some((anchors, expect)) = anchored.anchors.as_ref().zip(anchored.plan.expect.as_ref())
-        else {
+        let plan = session.load_plan(path, scenario)?;
+        let Some((anchors, expect)) = plan.anchors.as_ref().zip(plan.expect.as_ref()) else {
             return Ok(None);
         };
-        let asks_for_one_run = seed.is_some_and(|seed| Some(seed) != anchored.plan.seed)
-            || overrides.branch.is_some_and(|branch| Some(branch) != anchored.plan.branch)
+        let asks_for_one_run = seed.is_some_and(|seed| Some(seed) != plan.seed)
+            || overrides.branch.is_some_and(|branch| Some(branch) != plan.branch)
             || ![0, expect.weave].contains(&overrides.interleaving);
         if asks_for_one_run {
             return Ok(None);
@@ -69,7 +68,7 @@ impl PlanSearch {
             return Ok(Some(PlanSearch { report, found: None }));
         };
         let expect = Some(ExpectedOutcome { weave: options.weave, ..expect.clone() });
-        let text = Plan { expect, ..options.plan.unwrap_or_default() }.to_toml();
+        let text = Plan { expect, anchors: None, ..options.plan.unwrap_or_default() }.to_toml();
         std::fs::create_dir_all(directory).map_err(|error| Error::io(directory, &error))?;
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let hash = crate::hash::short_hash(text.as_bytes());

@@ -2,7 +2,7 @@
 //! recorded run, and a correct system need not survive on its leader what is meant for a follower.
 
 use seed::internal::Anchors;
-use seed::outcome::OutcomeWithEvidence;
+use seed::outcome::Outcome;
 use seed::plan::{FaultSpec, FiredFault, Plan, Selector};
 use seed::scenario::Scenario;
 
@@ -46,10 +46,10 @@ pub(super) fn keeps_roles(
     scenario: &Scenario,
     plan: &Plan,
     anchors: &Anchors,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
 ) -> bool {
     let mut unmatched = anchors.in_order();
-    run.outcome.fired.iter().zip(&run.leaders_at_faults).all(|(fault, leader)| {
+    run.fired.iter().zip(&run.leaders_at_faults).all(|(fault, leader)| {
         let position = unmatched.iter().position(|(index, _)| {
             let recorded = &plan.exact[*index];
             (&recorded.kind, recorded.origin) == (&fault.kind, fault.origin)

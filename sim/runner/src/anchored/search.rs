@@ -8,11 +8,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use seed::internal::{Anchors, RunError, with_placements, with_sites};
-use seed::outcome::{FailureClass, OutcomeWithEvidence, Verdict, exit};
+use seed::internal::Anchors;
+use seed::outcome::{FailureClass, Outcome, Verdict, exit};
 use seed::plan::{ExpectedOutcome, Plan};
 use seed::registry::Registry;
-use seed::run::Options;
+use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
 use serde::Serialize;
 
@@ -114,7 +114,7 @@ pub(crate) enum SearchOutcome {
 
 /// Decides whether a failing run is a known failure other than the plan's.
 pub(crate) type IsExcusedFn<'a> =
-    &'a dyn Fn(&Replayer<'_>, &Options, &OutcomeWithEvidence) -> Result<bool, RunError>;
+    &'a dyn Fn(&Replayer<'_>, &Options, &Outcome) -> Result<bool, RunError>;
 
 /// The search for the failure of the plan in `options`.
 pub(crate) struct AnchoredSearch<'a> {
@@ -149,11 +149,11 @@ impl AnchoredSearch<'_> {
         let Some(plan) = &self.options.plan else { return Ok(None) };
         let Some(expect) = &plan.expect else { return Ok(None) };
         let replayer = Replayer::new(self.registry, stop, self.run_timeout);
-        let exact = replayer.run(&Arc::new(with_sites(self.scenario, None)), self.options)?;
+        let exact = replayer.run(&Arc::new(self.scenario.with_sites(None)), self.options)?;
         let subject =
             Subject { scenario: self.scenario, options: self.options, plan, anchors: self.anchors };
-        let has_failed = FailureIdentity::of(&exact.outcome, self.scenario).is_some();
-        let is_allowed = exact.outcome.digest == expect.digest || subject.keeps_roles(&exact);
+        let has_failed = FailureIdentity::of(&exact, self.scenario).is_some();
+        let is_allowed = exact.digest == expect.digest || subject.keeps_roles(&exact);
         if has_failed && is_allowed && !is_excused(&replayer, self.options, &exact)? {
             return Ok(None);
         }
@@ -178,10 +178,7 @@ impl AnchoredSearch<'_> {
                 let is_expected = is_expected(expect, &run, self.scenario);
                 // Liveness and bounds were set for the scenario's own timing, safety for any.
                 let is_other = other_failure.is_none()
-                    && matches!(
-                        run.outcome.class,
-                        Some(FailureClass::Safety | FailureClass::Panic)
-                    );
+                    && matches!(run.class, Some(FailureClass::Safety | FailureClass::Panic));
                 if is_expected || is_other {
                     let options = exact_options(&variation, &run);
                     if is_excused(&replayer, &options, &run)? {
@@ -221,7 +218,7 @@ impl AnchoredSearch<'_> {
         let outcome = match other_failure {
             Some(options) => SearchOutcome::FailsOtherwise(options),
             None if report.reached > 0 => {
-                SearchOutcome::Holds(held.filter(|_| exact.outcome.exit_code() != exit::OK))
+                SearchOutcome::Holds(held.filter(|_| exact.exit_code() != exit::OK))
             }
             None => SearchOutcome::Unreached,
         };
@@ -244,37 +241,32 @@ pub(super) fn run_round(
     first: u64,
     seen: &mut SeenSites,
     jobs: usize,
-) -> Result<Vec<(Variation, OutcomeWithEvidence)>, RunError> {
+) -> Result<Vec<(Variation, Outcome)>, RunError> {
     let variations: Vec<_> = (first..first + ROUND_SIZE).map(|it| subject.vary(it, seen)).collect();
     let runs = parallel_map(variations.len(), jobs, |index| {
         let Variation { options, placements, .. } = &variations[index];
-        replayer.run(&Arc::new(with_placements(subject.scenario, placements.clone())), options)
+        replayer.run(&Arc::new(subject.scenario.with_placements(placements.clone())), options)
     });
     let runs = runs.into_iter().collect::<Result<Vec<_>, _>>()?;
     runs.iter().for_each(|run| seen.add(run.sites.as_deref().unwrap_or_default()));
     Ok(variations.into_iter().zip(runs).collect())
 }
 
-pub(super) fn is_expected(
-    expect: &ExpectedOutcome,
-    run: &OutcomeWithEvidence,
-    scenario: &Scenario,
-) -> bool {
-    FailureIdentity::of(&run.outcome, scenario)
+pub(super) fn is_expected(expect: &ExpectedOutcome, run: &Outcome, scenario: &Scenario) -> bool {
+    FailureIdentity::of(&run, scenario)
         .is_some_and(|it| it.check == expect.check && it.class.word() == expect.class)
 }
 
 /// Whether all faults of a variation have fired, and its checks have then passed.
-pub(super) fn has_held(variation: &Variation, run: &OutcomeWithEvidence) -> bool {
-    matches!(run.outcome.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown)
-        && run.outcome.fired.len() == variation.placements.len()
+pub(super) fn has_held(variation: &Variation, run: &Outcome) -> bool {
+    matches!(run.verdict, Verdict::Pass | Verdict::Shown | Verdict::NotShown)
+        && run.fired.len() == variation.placements.len()
 }
 
 /// The options that replay a variation's run by the times of its faults.
-fn exact_options(variation: &Variation, run: &OutcomeWithEvidence) -> Options {
+fn exact_options(variation: &Variation, run: &Outcome) -> Options {
     let varied = variation.options.plan.clone().unwrap_or_default();
-    let mut plan = Plan { exact: run.outcome.fired.clone(), ..varied };
-    run.final_loss.record_in(&mut plan);
+    let plan = Plan { exact: run.fired.clone(), final_loss: run.final_loss.clone(), ..varied };
     Options { plan: Some(plan), ..variation.options.clone() }
 }
 

@@ -13,11 +13,10 @@ use seed::branch::Branch;
 use seed::draw::RandomStreams;
 use seed::history::Trace;
 use seed::internal::{
-    Anchor, Anchors, BootStage, FinalLoss, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId,
-    groups_by_host, site_stem,
+    Anchor, Anchors, BootStage, PlacedVisit, Placement, ReachedSite, SiteAnchor, SiteId, site_stem,
 };
-use seed::outcome::{FailureClass, OutcomeWithEvidence};
-use seed::plan::{FiredFault, LatencyJitterMode, Plan, Selector, SkippedOps, WhenSpec};
+use seed::outcome::{FailureClass, Outcome};
+use seed::plan::{FiredFault, LatencyJitterMode, Plan, Selector, SkippedOps, Timing};
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -211,7 +210,7 @@ impl Subject<'_> {
         Variation { options, placements, required_site }
     }
 
-    pub fn keeps_roles(&self, run: &OutcomeWithEvidence) -> bool {
+    pub fn keeps_roles(&self, run: &Outcome) -> bool {
         keeps_roles(self.scenario, self.plan, self.anchors, run)
     }
 
@@ -224,7 +223,7 @@ impl Subject<'_> {
         choices: &mut Choices,
     ) -> Options {
         let first_fault_at = exact.first().map_or(0, |fault| fault.at);
-        let mut plan = Plan { exact, load, drawn: Vec::new(), ..self.plan.clone() };
+        let mut plan = Plan { exact, load, drawn: Vec::new(), anchors: None, ..self.plan.clone() };
         let mut options = Options { trace: Trace::Off, window: 0..0, ..self.options.clone() };
         if choices.deviates(50) {
             plan.mask = SkippedOps::default();
@@ -232,8 +231,8 @@ impl Subject<'_> {
         if choices.deviates(30) {
             plan.sky = LatencyJitterMode::Drawn;
         }
-        if !choices.deviates(70) {
-            FinalLoss::of_plan(self.plan).unwrap_or_default().record_in(&mut plan);
+        if choices.deviates(70) {
+            plan.final_loss.clear();
         }
         if !choices.is_plain {
             options.weave = number;
@@ -264,10 +263,7 @@ impl Subject<'_> {
         }
         // What survived was recorded in bytes, which may mean something else now.
         if choices.deviates(60) {
-            fault.survivors.clear();
-            if choices.deviates(60) {
-                fault.sample_survivors();
-            }
+            fault.survivors = (!choices.deviates(60)).then(Vec::new);
         }
         fault
     }
@@ -315,14 +311,14 @@ impl Subject<'_> {
 
     /// Whether every fault of the scenario may hit any node.
     fn has_interchangeable_hosts(&self) -> bool {
-        let names_host = |fault: &&seed::plan::FaultSpec| match (&fault.on, &fault.when) {
+        let names_host = |fault: &&seed::plan::FaultSpec| match (&fault.on, &fault.timing) {
             (Selector::Named(names), _) => names.iter().any(|name| node_index(name).is_some()),
-            (Selector::There, WhenSpec::Event { on, .. }) => on.is_some(),
+            (Selector::There, Timing::Triggered { on, .. }) => on.is_some(),
             _ => false,
         };
         let is_in_plan = |kind: &str| self.plan.exact.iter().any(|fault| fault.kind == kind);
         let mut entries = self.scenario.faults.iter().filter(|fault| is_in_plan(&fault.kind));
-        groups_by_host(self.scenario).is_empty() && !entries.any(|fault| names_host(&fault))
+        self.scenario.groups_by_host().is_empty() && !entries.any(|fault| names_host(&fault))
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use seed::Time;
 use seed::history::Trace;
-use seed::internal::FinalLoss;
 use seed::outcome::Outcome;
 use seed::plan::Plan;
 use seed::run::Options;
@@ -99,10 +98,10 @@ pub fn find_cause(
         return Err(Error::usage(text));
     }
     // A fault that waits for an event gets the time at which it has fired in this run.
-    let plan = options.plan.as_ref().map(|original| {
-        let mut plan = Plan { drawn: Vec::new(), exact: outcome.fired.clone(), ..original.clone() };
-        FinalLoss::of_plan(original).unwrap_or_default().record_in(&mut plan);
-        plan
+    let plan = options.plan.as_ref().map(|original| Plan {
+        drawn: Vec::new(),
+        exact: outcome.fired.clone(),
+        ..original.clone()
     });
     let failure = FailureToExplain {
         scenario: scenario.clone(),

@@ -18,14 +18,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use seed::Time;
+use seed::registry::Registry;
+use seed::run::{Options, RunError};
+use seed::scenario::Scenario;
+
 use crate::branch::Branch;
 use crate::parallel::{ShouldStopFn, parallel_map, run_until};
 use crate::shrink::FailureIdentity;
-use seed::Time;
-use seed::internal::{FinalLoss, RunError};
-use seed::registry::Registry;
-use seed::run::Options;
-use seed::scenario::Scenario;
 
 /// The search ends once the two rungs of the knee are closer than this.
 const SEARCH_RESOLUTION_NS: Time = 500_000;
@@ -189,16 +189,14 @@ fn run_branches_at(
     let plan = failure.options.plan.as_ref().map(|original| {
         let mut plan = original.clone();
         plan.exact.retain(|fault| fault.at < at);
-        FinalLoss::of_plan(original).unwrap_or_default().record_in(&mut plan);
         plan
     });
     let fails_alike = |index: usize| -> Result<Option<bool>, RunError> {
         let branch = Some(Branch { at, number: index as u64 + 1 });
         let options = Options { branch, plan: plan.clone(), ..failure.options.clone() };
         let run = run_until(&failure.scenario, failure.registry, &options, stop)?;
-        Ok(run.map(|it| {
-            FailureIdentity::of(&it.outcome, &failure.scenario).as_ref() == Some(&failure.kind)
-        }))
+        Ok(run
+            .map(|it| FailureIdentity::of(&it, &failure.scenario).as_ref() == Some(&failure.kind)))
     };
     let mut failed = 0;
     for has_failed in parallel_map(failure.branches as usize, failure.jobs, fails_alike) {

@@ -113,10 +113,8 @@ fn read_report_table(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]
 
 fn read_explanation(r: &mut SettingsReader<'_>, i: usize, claimed: &[&ClaimRow]) -> Explanation {
     let at = format!("explanation.{i}");
-    let legacy = r.read_scalar(&at, "document");
     let [of, document, holds] = ["of", "report", "holds"].map(|name| {
-        let text = r.read_scalar(&at, name).or_else(|| legacy.clone().filter(|_| name == "report"));
-        let text = text.unwrap_or_default();
+        let text = r.read_scalar(&at, name).unwrap_or_default();
         let key = format!("{at}.{name}");
         match text.is_empty() {
             true => r.add_problem(&at, format!("an explanation needs `{name}`")),

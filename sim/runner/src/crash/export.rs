@@ -12,14 +12,12 @@ use std::time::{Duration, SystemTime};
 use filesystem::crash::Probe;
 use filesystem::{FileType, Inode, Tree};
 use rustix::fs::{CWD, Mode, mkfifoat};
-use seed::observe::RunObservers;
 use seed::outcome::Outcome;
-use seed::run::Options;
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use crate::error::Error;
 use crate::external_programs::{input_mounts, program_hosts};
-use crate::internal::run_seed_attached;
 use crate::session::Session;
 
 /// Fails unless `directory` is empty or does not exist, so that an export overwrites nothing.
@@ -113,10 +111,10 @@ impl ClusterFiles {
     ) -> Result<(Outcome, ClusterFiles), Error> {
         let probe = Arc::<Probe>::default();
         let run =
-            run_seed_attached(session, scenario, options, RunObservers::default(), probe.clone())?;
+            run_seed(scenario, session.registry, options, Hooks::default().attach(probe.clone()))?;
         let hosts = program_hosts(scenario).into_iter();
         let inputs = hosts.map(|host| (host.clone(), input_mounts(scenario, &host))).collect();
-        Ok((run.outcome, ClusterFiles { probe, inputs }))
+        Ok((run, ClusterFiles { probe, inputs }))
     }
 
     /// Writes the disk of `host` to `directory/HOST`, unless it has no files. With `durable_only`, it

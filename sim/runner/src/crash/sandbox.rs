@@ -11,10 +11,8 @@ use host::{Host, Members};
 use programs::{Launch, OutputLine, ProjectSettings};
 use seed::evidence::{NoteKind, RunNote};
 use seed::history::Trace;
-use seed::internal::try_run;
-use seed::observe::RunObservers;
 use seed::registry::{NoParams, Registry, define_node, define_workload};
-use seed::run::{Options, leak};
+use seed::run::{Hooks, Options, leak, run_seed};
 use seed::scenario::Scenario;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
@@ -220,17 +218,19 @@ impl Sandbox {
         let result = Arc::<Mutex<JobResult>>::default();
         let workloads: Vec<Arc<dyn Workload>> =
             vec![Arc::new(JobWorkload { job: Some(job), result: result.clone() })];
-        let scenario = Arc::new(Scenario { workloads, ..self.scenario.clone() });
+        let mut scenario = self.scenario.clone();
+        scenario.workloads = workloads;
+        let scenario = Arc::new(scenario);
         let options = Options { trace: Trace::Short, ..Options::seed(self.seed) };
-        let run = try_run(&scenario, self.registry, &options, RunObservers::default(), Some(probe));
+        let run = run_seed(&scenario, self.registry, &options, Hooks::default().attach(probe));
         let run = run.map_err(|error| Error::of_run("crash", &error))?;
         let JobResult { ending, last_lines, recording } =
             std::mem::take(&mut *lock_ignoring_poison(&result));
         let (ending, duration) = ending.unwrap_or_else(|| {
-            let why = run.outcome.violations.first().map_or("the run ended", |it| &it.text);
+            let why = run.violations.first().map_or("the run ended", |it| &it.text);
             (Ending::Aborted(why.to_string()), Duration::ZERO)
         });
-        let unsupported = run.outcome.trace.iter().filter(|line| line.word == "unanswered");
+        let unsupported = run.trace.iter().filter(|line| line.word == "unanswered");
         Ok(Execution {
             ending,
             last_lines: last_lines.into(),

@@ -10,16 +10,14 @@ use filesystem::crash::share_evenly;
 use seed::Time;
 use seed::draw::RandomStreams;
 use seed::history::Trace;
-use seed::internal::{ReachedSite, SiteKind, with_sites};
+use seed::internal::{ReachedSite, SiteKind};
 use seed::outcome::{Outcome, Verdict};
-use seed::plan::{Plan, PlannedFault, Selector, When};
-use seed::registry::Params;
-use seed::run::Options;
+use seed::plan::{Plan, PlannedFault, Selector, Timing};
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use super::Progress;
 use crate::error::Error;
-use crate::internal::run_seed_with_evidence;
 use crate::parallel::{ShouldStopFn, parallel_for_each, run_until};
 use crate::session::Session;
 
@@ -159,10 +157,14 @@ pub fn run_at_every_crash_point(
     let with_plan =
         |plan: Plan, trace: Trace| Options { plan: Some(plan), trace, ..options.clone() };
     let fault_free = with_plan(Plan::default(), Trace::Full);
-    let recorded =
-        run_seed_with_evidence(session, &Arc::new(with_sites(scenario, None)), &fault_free, "")?;
-    let sites = recorded.sites.unwrap_or_default();
-    let baseline = (fault_free, recorded.outcome);
+    let mut recorded = run_seed(
+        &Arc::new(scenario.with_sites(None)),
+        session.registry,
+        &fault_free,
+        Hooks::default(),
+    )?;
+    let sites = recorded.sites.take().unwrap_or_default();
+    let baseline = (fault_free, recorded);
     let load_start =
         baseline.1.trace.iter().find(|line| line.word == "load").map_or(0, |line| line.at);
     let mut points = crash_points(&baseline.1);
@@ -181,19 +183,13 @@ pub fn run_at_every_crash_point(
         shares.filter_map(|(point, share)| (share > 0).then_some(point)).collect();
 
     let try_point = |index: usize| {
-        let power_loss = PlannedFault {
-            kind: "power_loss".into(),
-            params: Params::new(),
-            on: Selector::Named(vec![points[index].host.clone()]),
-            when: When::At(points[index].at_ns - load_start),
-            lasts: DOWNTIME_NS,
-            // Each power loss has a separate random stream for what it drops.
-            origin: (index as u64, 0),
-            each: None,
-        };
+        let on = Selector::Named(vec![points[index].host.clone()]);
+        let timing = Timing::At(points[index].at_ns - load_start);
+        // Each power loss has a separate random stream for what it drops.
+        let power_loss = PlannedFault::power_loss(on, timing, DOWNTIME_NS, (index as u64, 0));
         let options = with_plan(Plan { drawn: vec![power_loss], ..Plan::default() }, Trace::Off);
         let run = run_until(scenario, session.registry, &options, stop).transpose()?;
-        Some(run.map(|run| (options, run.outcome)).map_err(|error| Error::of_run("", &error)))
+        Some(run.map(|run| (options, run)).map_err(|error| Error::of_run("", &error)))
     };
     let mut runs = BTreeMap::new();
     let mut failed = 0;

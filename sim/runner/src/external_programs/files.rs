@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use host::settings::Settings;
 use programs::internal::{ClientSettings, FileAccess, ImageSettings};
 use programs::{NodeSettings, ProjectSettings};
-use seed::internal::workload_settings;
 use seed::registry::Params;
 use seed::scenario::Scenario;
 
@@ -31,7 +30,7 @@ fn settings_in<S: Settings>(params: &Params) -> S {
 
 /// The settings that nodes can have, those of their previous versions too.
 fn node_settings(scenario: &Scenario) -> Vec<Params> {
-    let mut all = seed::internal::node_settings(scenario);
+    let mut all = scenario.node_settings();
     let previous_of = |params: &Params| {
         let previous = settings_in::<NodeSettings>(params).previous_version()?;
         Some(params.keys().filter_map(|key| Some((key.clone(), previous.get(key)?))).collect())
@@ -98,7 +97,7 @@ fn command_hashes(variants: &[Params], other_lines: &[&str]) -> String {
 /// Identifies the images of the nodes and the clients, and the paths of their executables. Both are
 /// found before a run starts, so its accesses do not show them. Returns `None` if there are none.
 pub(crate) fn images_and_executables_hash(scenario: &Scenario) -> Option<String> {
-    let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
+    let all = node_settings(scenario).into_iter().chain(scenario.workload_settings().concat());
     let mut ids = BTreeSet::new();
     for params in all {
         let project = settings_in::<ProjectSettings>(&params);
@@ -120,10 +119,10 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let nodes = program_nodes(scenario);
     let lines: Vec<&str> = nodes.iter().flat_map(|node| node.service.command_lines()).collect();
     let mut hashes = command_hashes(&node_settings(scenario), &lines);
-    hashes.extend(workload_settings(scenario).iter().map(|it| command_hashes(it, &[])));
+    hashes.extend(scenario.workload_settings().iter().map(|it| command_hashes(it, &[])));
     hashes.extend(initial_files(&nodes).map(|bytes| short_hash(&bytes)));
     // Nodes have the same keys `files` and `image` as clients.
-    let all = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
+    let all = node_settings(scenario).into_iter().chain(scenario.workload_settings().concat());
     for params in distinct(all.filter(has_command), |it| {
         ["files", "project", "image", "volumes"].map(|key| it.get(key).cloned())
     }) {
@@ -137,7 +136,7 @@ pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
 
 /// See [`ImageSettings::input_mounts`].
 pub(crate) fn input_mounts(scenario: &Scenario, host: &str) -> Vec<PathBuf> {
-    let params = seed::internal::settings_of_host(scenario, host);
+    let params = scenario.settings_of_host(host);
     let directory = settings_in::<ProjectSettings>(&params).directory().unwrap_or_default();
     settings_in::<ImageSettings>(&params).input_mounts(&directory)
 }

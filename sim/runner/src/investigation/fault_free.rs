@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use seed::internal::without_closing_faults;
-use seed::outcome::OutcomeWithEvidence;
+use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -18,8 +17,8 @@ pub(crate) fn replay_without_faults(
     scenario: &Scenario,
     options: &Options,
     stop: &dyn Fn() -> bool,
-) -> Option<OutcomeWithEvidence> {
-    let scenario = Arc::new(without_closing_faults(scenario));
+) -> Option<Outcome> {
+    let scenario = Arc::new(scenario.without_closing_faults());
     let options = with_only_faults(options, Vec::new());
     let replay = run_until(&scenario, session.registry, &options, stop).ok()??;
     replay.first_fault_at.is_none().then_some(replay)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use host::internal::minimise::{Minimised, minimise};
-use seed::outcome::OutcomeWithEvidence;
+use seed::outcome::Outcome;
 use seed::run::Options;
 use seed::scenario::Scenario;
 
@@ -48,10 +48,10 @@ pub fn find_needed_faults(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
     stop: ShouldStopFn<'_>,
 ) -> Option<NeededFaults> {
-    let outcome = &run.outcome;
+    let outcome = &run;
     let violation = outcome.class.and(outcome.violations.first())?;
     let work = outcome.polls + run.syscalls * SYSCALL_WORK;
     let mut replays = 0..(WORK_MAX / work.max(1)).min(REPLAYS_MAX);
@@ -65,7 +65,7 @@ pub fn find_needed_faults(
     if replays.is_empty() && !suspects.is_empty() {
         return None;
     }
-    let code_of = |run: &OutcomeWithEvidence| {
+    let code_of = |run: &Outcome| {
         run.evidence.violation_kind.as_ref().map(|it| (it.code.clone(), it.place.clone()))
     };
     let original = SeedResult::of(run);
@@ -79,9 +79,9 @@ pub fn find_needed_faults(
             ..with_only_faults(options, exact)
         };
         let replay = run_until(scenario, session.registry, &options, stop).ok()??;
-        let is_alike = replay.outcome.class == outcome.class
+        let is_alike = replay.class == outcome.class
             && code_of(&replay) == code_of(run)
-            && replay.outcome.violations.first().is_some_and(|it| it.check == violation.check);
+            && replay.violations.first().is_some_and(|it| it.check == violation.check);
         // On another node, the failure may have a cause that this run lacks.
         let replay = SeedResult::of(&replay);
         let is_same = is_alike && subject(&replay) == subject(&original);

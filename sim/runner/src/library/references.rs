@@ -5,8 +5,6 @@
 #[cfg(feature = "full")]
 mod compose;
 
-use std::collections::BTreeMap;
-
 use seed::doc::TomlDoc;
 use seed::registry::Registry;
 use seed::scenario::Scenario;
@@ -20,9 +18,9 @@ pub(super) fn read(name: &str, doc: TomlDoc, registry: &Registry) -> Result<Scen
     let (doc, references) = compose::resolve(doc)?;
     #[cfg(not(feature = "full"))]
     let references = BTreeMap::<String, String>::new();
-    let scenario = Scenario::read(name, &doc, registry).map_err(LoadError::Data)?;
-    let mut shown = BTreeMap::new();
-    for setting in &scenario.effective {
+    let mut scenario = Scenario::read(name, &doc, registry).map_err(LoadError::Data)?;
+    // Reports and hashes see `effective`. Runs keep the values that were read.
+    for setting in &mut scenario.effective {
         let is_passed = setting.key.starts_with("cluster.") && setting.key.ends_with(".pass_env");
         let (reference, values) = match references.get(&setting.key) {
             Some(reference) => (reference, setting.value.clone()),
@@ -33,11 +31,7 @@ pub(super) fn read(name: &str, doc: TomlDoc, registry: &Registry) -> Result<Scen
             None => continue,
         };
         let hash = short_hash(values.as_bytes());
-        shown.insert(setting.key.clone(), format!("{reference} (hash {hash})"));
+        setting.value = format!("{reference} (hash {hash})");
     }
-    Ok(if shown.is_empty() {
-        scenario
-    } else {
-        seed::internal::with_shown_values(scenario, &shown)
-    })
+    Ok(scenario)
 }

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use host::settings::suggest_spelling;
 use host::text::is_toml;
 
-use seed::internal::ci_weight;
-
 use super::{Library, LoadError};
 
 impl Library {
@@ -20,8 +18,8 @@ impl Library {
             // A misspelt key shows only when the file is loaded.
             swarms.push(self.load(&name, &[])?);
         }
-        swarms.retain(|swarm| ci_weight(swarm) > 0);
-        swarms.sort_by_cached_key(|swarm| Reverse(ci_weight(swarm)));
+        swarms.retain(|swarm| swarm.ci.weight > 0);
+        swarms.sort_by_cached_key(|swarm| Reverse(swarm.ci.weight));
         let mut by_node: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for swarm in swarms {
             by_node.entry(swarm.cluster.node.0).or_default().push(swarm.name);

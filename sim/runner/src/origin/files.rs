@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use seed::internal::{node_settings, workload_settings};
 use seed::scenario::Scenario;
 
 use crate::external_programs::Access;
@@ -30,7 +29,8 @@ pub(super) struct UsedFiles {
 
 impl UsedFiles {
     pub fn new(scenario: &Scenario, states: Vec<(String, Access, State)>) -> UsedFiles {
-        let hosts = node_settings(scenario).into_iter().chain(workload_settings(scenario).concat());
+        let hosts =
+            scenario.node_settings().into_iter().chain(scenario.workload_settings().concat());
         let projects = hosts.filter_map(|it| it.get("project").cloned()).chain([String::new()]);
         let projects = projects.filter_map(|it| Path::new(".").join(it).canonicalize().ok());
         let checkouts: BTreeSet<PathBuf> = projects.map(|it| checkout_of(&it).into()).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use seed::internal::{FailureCause, FaultFamily, ReachedSite, SiteKind, site_stem};
-use seed::outcome::OutcomeWithEvidence;
+use seed::outcome::Outcome;
 
 /// How two causes differ, from the least certain sign of two bugs to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference
 pub(crate) fn may_have_become(
     recorded: &FailureCause,
     cause: &FailureCause,
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
 ) -> bool {
     // The search continues after a run that it excuses. Most runs lose the same operation again, and
     // most of those in a window confirm it.

@@ -10,14 +10,11 @@ use std::sync::Arc;
 use seed::branch::Branch;
 use seed::check::FinalFault;
 use seed::history::Trace;
-use seed::internal::{
-    FailureCause, FaultFamily, FinalLoss, Onset, RunError, final_fault_of, with_final_fault,
-};
-use seed::outcome::OutcomeWithEvidence;
+use seed::internal::{FailureCause, FaultFamily, Onset, final_fault_of};
+use seed::outcome::Outcome;
 use seed::plan::{FiredFault, Plan};
-use seed::run::Options;
+use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
-
 use serde::{Deserialize, Serialize};
 
 use super::compare::files_of;
@@ -44,7 +41,7 @@ pub(super) struct Examination<'a> {
     pub replayer: &'a Replayer<'a>,
     pub scenario: &'a Arc<Scenario>,
     pub options: &'a Options,
-    pub failure: &'a OutcomeWithEvidence,
+    pub failure: &'a Outcome,
 }
 
 /// What the replays of one failure have shown.
@@ -63,7 +60,7 @@ impl ExaminedRun {
         replayer: &Replayer<'_>,
         scenario: &Arc<Scenario>,
         options: &Options,
-        run: &OutcomeWithEvidence,
+        run: &Outcome,
     ) -> Result<ExaminedRun, RunError> {
         let cause = examine(replayer, scenario, options, run)?;
         let also_violated = later_violations(replayer, scenario, options, run)?;
@@ -81,7 +78,7 @@ pub(crate) fn examine(
     replayer: &Replayer<'_>,
     scenario: &Arc<Scenario>,
     options: &Options,
-    failure: &OutcomeWithEvidence,
+    failure: &Outcome,
 ) -> Result<FailureCause, RunError> {
     let examination = Examination { replayer, scenario, options, failure };
     let kind = failure.evidence.violation_kind.as_ref();
@@ -99,7 +96,7 @@ pub(crate) fn examine(
     // many runs, so a quarter of them are enough to start with it.
     let final_only = Faults { planned: Vec::new(), last: faults.last };
     let tries_final_only =
-        failure.outcome.digest.ends_with(['0', '1', '2', '3']) && faults.last != FinalFault::None;
+        failure.digest.ends_with(['0', '1', '2', '3']) && faults.last != FinalFault::None;
     if tries_final_only && examination.fails(&final_only)? {
         faults = final_only;
     }
@@ -124,14 +121,14 @@ fn later_violations(
     replayer: &Replayer<'_>,
     scenario: &Arc<Scenario>,
     options: &Options,
-    failure: &OutcomeWithEvidence,
+    failure: &Outcome,
 ) -> Result<BTreeSet<String>, RunError> {
     let mut checks = BTreeSet::new();
     let mut options = options.clone();
     let mut run = failure.clone();
     for muted_count in 0..=MUTED_CHECKS_MAX {
-        checks.extend(run.outcome.violations.iter().map(|violation| violation.check.clone()));
-        let Some(first) = run.outcome.violations.first() else { break };
+        checks.extend(run.violations.iter().map(|violation| violation.check.clone()));
+        let Some(first) = run.violations.first() else { break };
         let name = first.check.split('(').next().unwrap_or_default().to_string();
         let can_be_muted =
             replayer.registry.check(&name).is_some() && !options.mute.contains(&name);
@@ -141,15 +138,15 @@ fn later_violations(
         options.mute.push(name);
         run = replayer.run(scenario, &options)?;
     }
-    checks.retain(|check| failure.outcome.violations.first().is_some_and(|it| it.check != *check));
+    checks.retain(|check| failure.violations.first().is_some_and(|it| it.check != *check));
     Ok(checks)
 }
 
 impl Examination<'_> {
     fn faults_before_failure(&self) -> Faults {
-        let OutcomeWithEvidence { outcome, evidence, .. } = self.failure;
+        let outcome = self.failure;
         let reported_at = outcome.violations.first().map_or(outcome.virtual_ns, |it| it.at_ns);
-        let until_ns = evidence.failed_at(reported_at);
+        let until_ns = outcome.evidence.failed_at(reported_at);
         Faults {
             planned: outcome.fired.iter().filter(|it| it.at <= until_ns).cloned().collect(),
             last: final_fault_of(self.scenario, self.options.seed),
@@ -159,17 +156,15 @@ impl Examination<'_> {
     /// The scenario and the options that replay the failing run with `faults`.
     pub fn inputs(&self, faults: &Faults) -> (Arc<Scenario>, Options) {
         let original = self.options.plan.clone().unwrap_or_default();
-        let final_loss = FinalLoss::of_plan(&original).unwrap_or_default();
         let mut plan = Plan { drawn: Vec::new(), exact: faults.planned.clone(), ..original };
         plan.exact.iter_mut().for_each(|fault| fault.when = None);
-        final_loss.record_in(&mut plan);
         let options =
             Options { plan: Some(plan), trace: Trace::Off, window: 0..0, ..self.options.clone() };
-        (Arc::new(with_final_fault(self.scenario, faults.last)), options)
+        (Arc::new(self.scenario.with_final_fault(faults.last)), options)
     }
 
     /// Whether `run` fails in the same way as the original.
-    pub fn is_alike(&self, run: &OutcomeWithEvidence) -> bool {
+    pub fn is_alike(&self, run: &Outcome) -> bool {
         fails_alike(run, self.failure)
     }
 
@@ -206,8 +201,8 @@ impl Examination<'_> {
     }
 
     fn had_final_fault(&self) -> bool {
-        let OutcomeWithEvidence { outcome, load_began_ns, .. } = self.failure;
-        outcome.virtual_ns > load_began_ns + outcome.load_ns
+        let outcome = self.failure;
+        outcome.virtual_ns > outcome.load_began_ns + outcome.load_ns
     }
 
     /// Bisects for the shortest start of the planned faults that still fails.
@@ -293,7 +288,7 @@ impl Examination<'_> {
                 let fault = &mut faults.planned[index];
                 fault.kind = kind.to_string();
                 fault.params.clear();
-                fault.survivors.clear();
+                fault.survivors = Some(Vec::new());
                 faults
             });
         [without].into_iter().chain(replaced).collect()

@@ -9,9 +9,8 @@ use filesystem::Loss;
 use filesystem::crash::{Cause, Probe, Reducer};
 use host::internal::StackFrame;
 use seed::Time;
-use seed::internal::{
-    DeathCause, FailureCause, FaultFamily, RunError, SiteKind, path_pattern, site_stem, with_visits,
-};
+use seed::internal::{DeathCause, FailureCause, FaultFamily, SiteKind, path_pattern, site_stem};
+use seed::run::RunError;
 
 use super::examine::{Examination, Faults};
 
@@ -108,7 +107,7 @@ impl Examination<'_> {
             }
         }
         let (scenario, options) = self.inputs(faults);
-        let run = self.replayer.run(&Arc::new(with_visits(&scenario)), &options)?;
+        let run = self.replayer.run(&Arc::new(scenario.with_visits()), &options)?;
         let fault = &faults.planned[index];
         let is_just_before = |(at, node): &&(Time, usize)| {
             (fault.at.saturating_sub(SHIFTS_NS[0])..fault.at).contains(at)

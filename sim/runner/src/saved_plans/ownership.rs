@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use host::internal::directories::holds_dependencies;
 use host::text::{is_toml, read_text_file, strip_toml_extension};
 use seed::doc::{SettingsReader, TomlDoc};
-use seed::internal::node_settings;
 use seed::outcome::exit;
 use seed::scenario::Scenario;
 
@@ -92,7 +91,7 @@ pub(super) fn find_plans(
 /// Identifies what a scenario tests, through edits of the scenario and of the code: its node, and the
 /// names of the executables, scripts and images.
 pub(super) fn subject_hash(scenario: &Scenario) -> String {
-    let settings = node_settings(scenario);
+    let settings = scenario.node_settings();
     let values = settings.iter().flat_map(|it| [it.get("run"), it.get("image")]).flatten();
     let names: BTreeSet<String> = values.flat_map(|value| program_names(value)).collect();
     short_hash(format!("{} {names:?}", scenario.cluster.node.0).as_bytes())

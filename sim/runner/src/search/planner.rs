@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use host::Rng;
 use seed::draw::RandomStreams;
-use seed::internal::{
-    Aim, AimStep, AimedFault, BootStage, Onset, ReachedSite, SiteId, aimable_fault_kinds,
-};
+use seed::internal::{Aim, AimStep, AimedFault, BootStage, Onset, ReachedSite, SiteId};
 use seed::outcome::Verdict;
 use seed::registry::Registry;
 use seed::scenario::Scenario;
@@ -103,7 +101,7 @@ impl Planner {
     pub fn new(scenario: &Scenario, registry: &'static Registry, memory: SiteMemory) -> Planner {
         Planner {
             registry,
-            fault_kinds: Vec::from_iter(aimable_fault_kinds(scenario).unwrap_or_default()),
+            fault_kinds: Vec::from_iter(scenario.aimable_fault_kinds().unwrap_or_default()),
             memory,
             sites: BTreeMap::new(),
             run_count: 0,

@@ -5,15 +5,12 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
 use seed::Time;
-use seed::event::{ClientEvent, KernelEvent};
+use seed::event::{ClientEvent, KernelEvent, Phase};
 use seed::observe::{ObservedActivity, Observer};
 use seed::plan::ClientOpId;
 
 /// The operation kind under which a `program` client records one run of its command.
 const COMMAND_RUN_KIND: &str = "run";
-/// The phase in which clients read back their writes after the final fault.
-const READ_BACK_PHASE: &str = "read_back_begins";
-
 /// The operations that one client issued in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -73,8 +70,8 @@ impl Observer for ClientObserver {
                 let event: &dyn Any = event;
                 if let Some(ClientEvent::Invoked { client, kind, key, .. }) = event.downcast_ref() {
                     self.record_invocation(by.host, *client, kind, key);
-                } else if let Some(KernelEvent::Phase { name }) = event.downcast_ref() {
-                    self.is_reading_back |= *name == READ_BACK_PHASE;
+                } else if let Some(KernelEvent::Phase(phase)) = event.downcast_ref() {
+                    self.is_reading_back |= *phase == Phase::ReadBack;
                 }
             }
             _ => {}

@@ -3,10 +3,11 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use seed::internal::{Anchors, Cancellation, FinalLoss};
+use seed::internal::{Anchors, Cancellation};
+use seed::model::files::SurvivorsByHost;
 use seed::outcome::{FailureClass, Outcome, exit};
-use seed::plan::{ClientOpId, ExpectedOutcome, Plan, When};
-use seed::run::Options;
+use seed::plan::{ClientOpId, ExpectedOutcome, Plan, Timing};
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use super::clients::ClientActivity;
@@ -95,7 +96,7 @@ pub struct ShrinkResult {
     /// Whether the budget ran out, or the search was stopped, before the strategy had finished.
     pub stopped_early: bool,
     /// What survived the final power loss of the smallest case.
-    pub(crate) final_loss: FinalLoss,
+    pub(crate) final_loss: SurvivorsByHost,
     pub(crate) anchors: Option<Anchors>,
 }
 
@@ -108,11 +109,12 @@ impl ShrinkResult {
 
     /// The plan of the smallest case, with what survived its final power loss.
     pub(crate) fn plan(&self, expect: ExpectedOutcome) -> Plan {
-        let mut plan = Plan { expect: Some(expect), ..self.smallest_case.case.plan.clone() };
-        if FinalLoss::of_plan(&plan).is_none() {
-            self.final_loss.record_in(&mut plan);
+        Plan {
+            expect: Some(expect),
+            final_loss: self.final_loss.clone(),
+            anchors: self.anchors.clone(),
+            ..self.smallest_case.case.plan.clone()
         }
-        plan
     }
 
     /// The plan and the options that replay the smallest case, which was shrunk under `options`.
@@ -147,11 +149,6 @@ impl Shrinker {
             scenario: scenario.clone(),
             registry: session.registry,
             base_options: Options { plan: None, ..options.clone() },
-            recorded_final_loss: options
-                .plan
-                .as_ref()
-                .and_then(FinalLoss::of_plan)
-                .unwrap_or_default(),
             expected_failure: failure.clone(),
             expected_program_failure: OnceLock::new(),
             original_verdict: outcome.verdict,
@@ -227,7 +224,7 @@ pub fn shrink_and_count(
     jobs: usize,
     stop: ShouldStopFn<'_>,
 ) -> Option<(usize, usize)> {
-    let outcome = seed::run::run(scenario, session.registry, options).ok()?;
+    let outcome = run_seed(scenario, session.registry, options, Hooks::default()).ok()?;
     let failure = FailureIdentity::of(&outcome, scenario)?;
     let shrinker = Shrinker::new(session, scenario, options, &outcome, failure).ok()?;
     Some(shrinker.run(ShrinkBudget::new(time, jobs), stop, &mut |_| ()).smallest_case.size())
@@ -241,6 +238,7 @@ fn exact_replay_case(options: &Options, outcome: &Outcome) -> ShrinkCase {
         scenario: Some(outcome.scenario.clone()),
         seed: Some(outcome.seed),
         expect: None,
+        anchors: None,
         branch: options.branch,
         ..options.plan.clone().unwrap_or_default()
     };
@@ -279,7 +277,7 @@ impl ShrinkJudge for BudgetedShrinkJudge<'_> {
         results
     }
 
-    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         self.runner.infer_event_triggers(case)
     }
 

@@ -27,9 +27,8 @@ use events::ProgramEvent;
 use host::internal::minimise::{Oracle, minimise};
 use seed::Time;
 use seed::internal::TriggerSource;
-use seed::outcome::RunTraceLine;
-use seed::outcome::{FailureClass, Outcome};
-use seed::plan::{ClientOpId, FiredFault, LatencyJitterMode, Plan, SkippedOps, When};
+use seed::outcome::{FailureClass, Outcome, RunTraceLine};
+use seed::plan::{ClientOpId, FiredFault, LatencyJitterMode, Plan, SkippedOps, Timing};
 use seed::scenario::{Scenario, Symptom};
 
 /// While a plan has more (faults, operations) than this, dropping is retried under other
@@ -85,7 +84,7 @@ pub fn last_occurrence(
     source: &TriggerSource,
     fault: &FiredFault,
     from: Time,
-) -> Option<When> {
+) -> Option<Timing> {
     let word = source.to_string();
     let is_awaited = |line: &RunTraceLine| match source {
         TriggerSource::Event(name) => line.word == name,
@@ -103,7 +102,7 @@ pub fn last_occurrence(
         all.last().map(|at| (*at, all.len() as u64, host.clone()))
     };
     let (at, nth, on) = fault.hosts.iter().filter_map(last_event).max()?;
-    Some(When::Event { word, on: Some(on), nth, after: fault.at - at })
+    Some(Timing::Triggered { source: source.clone(), on: Some(on), nth, after: fault.at - at })
 }
 
 /// A plan and the interleaving under which it runs.
@@ -146,7 +145,7 @@ pub trait ShrinkJudge {
     fn judge(&mut self, cases: &[ShrinkCase]) -> Option<Vec<Option<FailingCase>>>;
     /// Returns event triggers that could replace the fixed times of planned faults, with the index
     /// of each fault.
-    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)>;
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, Timing)>;
     /// Called when a step of the strategy has made the plan smaller.
     fn improved(&mut self, step: &'static str, best: &FailingCase);
     /// Whether runs are so slow that the search should reduce faults and duration first.

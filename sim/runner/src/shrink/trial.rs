@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 use host::unit::nanos;
 use seed::evidence::ViolationKind;
 use seed::history::Trace;
-use seed::internal::{Cancellation, FinalLoss, PROGRAM_EXIT_KIND, try_run_until};
+use seed::internal::{Cancellation, PROGRAM_EXIT_KIND};
+use seed::model::files::SurvivorsByHost;
 use seed::observe::RunObservers;
-use seed::outcome::{OutcomeWithEvidence, Verdict};
-use seed::plan::{ClientOpId, When};
+use seed::outcome::{Outcome, Verdict};
+use seed::plan::{ClientOpId, Timing};
 use seed::registry::Registry;
-use seed::run::Options;
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use super::clients::{ClientActivity, ClientObserver};
@@ -21,8 +22,8 @@ use crate::parallel::lock_ignoring_poison;
 
 /// Tells apart the failures of external programs that share one check, as a sweep groups them:
 /// returns the kind of a sanitizer's report or of a server's exit.
-fn program_failure(run: &OutcomeWithEvidence) -> Option<&ViolationKind> {
-    let is_sanitizer = run.outcome.violations.first()?.check == "sanitizer";
+fn program_failure(run: &Outcome) -> Option<&ViolationKind> {
+    let is_sanitizer = run.violations.first()?.check == "sanitizer";
     let kind = run.evidence.violation_kind.as_ref();
     kind.filter(|kind| is_sanitizer || kind.code == PROGRAM_EXIT_KIND)
 }
@@ -34,8 +35,6 @@ pub(super) struct CandidateRunner {
     /// The seed, injected bugs and muted checks of every run.
     pub base_options: Options,
     pub expected_failure: FailureIdentity,
-    /// What the original plan says about the final power loss. It applies to every candidate.
-    pub recorded_final_loss: FinalLoss,
     /// The [`program_failure`] of the first candidate, which is the exact replay of the original.
     pub expected_program_failure: OnceLock<Option<ViolationKind>>,
     /// The original's verdict. A candidate may also be [`Verdict::Shown`].
@@ -53,7 +52,7 @@ pub(super) struct CandidateRunner {
 pub(super) struct ClientObservations {
     skippable_ops: BTreeSet<ClientOpId>,
     activity_by_digest: BTreeMap<String, Vec<ClientActivity>>,
-    final_loss_by_digest: BTreeMap<String, FinalLoss>,
+    final_loss_by_digest: BTreeMap<String, SurvivorsByHost>,
 }
 
 impl CandidateRunner {
@@ -63,17 +62,16 @@ impl CandidateRunner {
         trace: Trace,
         observers: RunObservers,
         until: Cancellation<'_>,
-    ) -> Option<OutcomeWithEvidence> {
-        let mut plan = case.plan.clone();
-        self.recorded_final_loss.record_in(&mut plan);
+    ) -> Option<Outcome> {
         let options = Options {
-            plan: Some(plan),
+            plan: Some(case.plan.clone()),
             weave: case.weave,
             trace,
             until: self.deadline_ns,
             ..self.base_options.clone()
         };
-        try_run_until(&self.scenario, self.registry, &options, observers, None, until).ok()
+        run_seed(&self.scenario, self.registry, &options, Hooks::observed(observers).until(until))
+            .ok()
     }
 
     /// Runs the case; `None` unless it fails in the same way before it is cancelled.
@@ -103,7 +101,7 @@ impl CandidateRunner {
     }
 
     /// What survived the final power loss of a case whose [`Self::client_activity`] has been taken.
-    pub fn final_loss(&self, failing: &FailingCase) -> FinalLoss {
+    pub fn final_loss(&self, failing: &FailingCase) -> SurvivorsByHost {
         let observations = lock_ignoring_poison(&self.observations);
         observations.final_loss_by_digest.get(&failing.digest).cloned().unwrap_or_default()
     }
@@ -119,10 +117,9 @@ impl CandidateRunner {
         if is_observed {
             observers.observer = Some(clients.clone());
         }
-        let run = self.run(case, Trace::Ops, observers, until)?;
-        let kind = program_failure(&run).cloned();
+        let outcome = self.run(case, Trace::Ops, observers, until)?;
+        let kind = program_failure(&outcome).cloned();
         let expected_kind = self.expected_program_failure.get_or_init(|| kind.clone());
-        let outcome = run.outcome;
         let same_verdict = [self.original_verdict, Verdict::Shown].contains(&outcome.verdict);
         if !same_verdict
             || kind != *expected_kind
@@ -137,7 +134,9 @@ impl CandidateRunner {
             let mut observations = lock_ignoring_poison(&self.observations);
             observations.skippable_ops.extend(clients.skippable_ops);
             observations.activity_by_digest.insert(outcome.digest.clone(), activity);
-            observations.final_loss_by_digest.insert(outcome.digest.clone(), run.final_loss);
+            observations
+                .final_loss_by_digest
+                .insert(outcome.digest.clone(), outcome.final_loss.clone());
         }
         let head = &self.scenario.head;
         let load = outcome.virtual_ns.saturating_sub(nanos(head.boot));
@@ -153,7 +152,7 @@ impl CandidateRunner {
 
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
-    pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, When)> {
+    pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         let Some(run) =
             self.run(case, Trace::Full, RunObservers::default(), Cancellation::default())
         else {
@@ -163,10 +162,7 @@ impl CandidateRunner {
         let lines = case.plan.exact.iter().enumerate().filter(|(_, line)| line.when.is_none());
         lines
             .filter_map(|(i, line)| {
-                Some((
-                    i,
-                    last_occurrence(&run.outcome, &self.scenario.trigger_of(line)?, line, boot)?,
-                ))
+                Some((i, last_occurrence(&run, &self.scenario.trigger_of(line)?, line, boot)?))
             })
             .collect()
     }

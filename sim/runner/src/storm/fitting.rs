@@ -4,7 +4,6 @@
 use std::path::Path;
 
 use seed::check::FinalFault;
-use seed::internal::charges_computation;
 use seed::scenario::Scenario;
 
 use super::pace::{LoadLength, Pace};
@@ -31,7 +30,7 @@ pub(super) struct SettledKeys {
 
 impl SettledKeys {
     fn of(scenario: &Scenario) -> SettledKeys {
-        let checks = scenario.settings_for_checks();
+        let checks = scenario.check_settings.clone();
         let leader_when = scenario.config.get("leader_when");
         SettledKeys {
             final_fault: checks.final_fault,
@@ -49,7 +48,7 @@ fn without_charges(
     scenario: &str,
     user_settings: &[(String, String)],
 ) -> Result<Vec<(String, String)>, Error> {
-    let is_charged = charges_computation(&*session.load_scenario(scenario, user_settings)?);
+    let is_charged = session.load_scenario(scenario, user_settings)?.charges_computation();
     let settings = [("computation", "ignored"), (COSTS_KEY, "")].into_iter().filter(|_| is_charged);
     Ok(settings.map(|(key, value)| (key.into(), value.into())).collect())
 }

@@ -4,12 +4,12 @@
 use host::unit::{Size, show_size};
 use seed::evidence::NoteKind;
 use seed::internal::ENDLESS_LOOP;
-use seed::outcome::{FailureClass, Outcome, OutcomeWithEvidence, Verdict};
-use seed::run::Options;
+use seed::outcome::{FailureClass, Outcome, Verdict};
+use seed::run::{Hooks, Options, run_seed};
 
 use super::timing::ServiceTiming;
 use crate::error::Error;
-use crate::internal::{fails_alike, run_seed_with_evidence};
+use crate::internal::fails_alike;
 use crate::session::Session;
 
 /// The sizes that are tried, largest first.
@@ -109,7 +109,7 @@ pub struct ProbeFailure {
     pub settings: Settings,
     /// The arguments of `--set` for a server that is not meant for its load. Empty for small puts.
     pub opt_out: String,
-    run: OutcomeWithEvidence,
+    run: Outcome,
 }
 
 impl ProbeFailure {
@@ -127,7 +127,8 @@ impl ProbeFailure {
         }
         let fails_with = |extra: Settings| -> Result<bool, Error> {
             let scenario = session.load_scenario(scenario, &[settings, &extra].concat())?;
-            let run = run_seed_with_evidence(session, &scenario, &Options::seed(seed), "")?;
+            let run =
+                run_seed(&scenario, session.registry, &Options::seed(seed), Hooks::default())?;
             Ok(fails_alike(&run, &self.run))
         };
         // A failure that needs a fault is another bug, which may be a known one.
@@ -183,29 +184,29 @@ fn count(outcome: &Outcome, metrics: &[&str]) -> u64 {
     metrics.iter().filter_map(|name| outcome.measure(name)).map(|metric| metric.value).sum()
 }
 
-fn unsuccessful_count(run: &OutcomeWithEvidence) -> u64 {
-    count(&run.outcome, &["failures", "unknowns", "unfinished"])
+fn unsuccessful_count(run: &Outcome) -> u64 {
+    count(&run, &["failures", "unknowns", "unfinished"])
 }
 
-fn has_answered_all(run: &OutcomeWithEvidence) -> bool {
-    count(&run.outcome, &["unknowns", "unfinished"]) == 0 && crash_note(run).is_none()
+fn has_answered_all(run: &Outcome) -> bool {
+    count(&run, &["unknowns", "unfinished"]) == 0 && crash_note(run).is_none()
 }
 
 /// The clients of a replica that refuses writes may be the last to finish, which makes a run vacuous.
-fn has_passed(run: &OutcomeWithEvidence) -> bool {
-    match run.outcome.verdict {
-        Verdict::Vacuous => count(&run.outcome, &["acks"]) > 0 && has_answered_all(run),
+fn has_passed(run: &Outcome) -> bool {
+    match run.verdict {
+        Verdict::Vacuous => count(&run, &["acks"]) > 0 && has_answered_all(run),
         verdict => verdict == Verdict::Pass,
     }
 }
 
-fn is_in_loop(run: &OutcomeWithEvidence) -> bool {
+fn is_in_loop(run: &Outcome) -> bool {
     run.evidence.violation_kind.as_ref().is_some_and(|kind| kind.code == ENDLESS_LOOP)
 }
 
 /// Says what went wrong, unless the run passed with at most `tolerated` unsuccessful requests.
-fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String> {
-    let violation = run.outcome.violations.first().map(|it| &it.text);
+fn describe_problem(run: &Outcome, tolerated: u64) -> Option<String> {
+    let violation = run.violations.first().map(|it| &it.text);
     if violation.is_none() && has_passed(run) && unsuccessful_count(run) <= tolerated {
         return None;
     }
@@ -216,7 +217,7 @@ fn describe_problem(run: &OutcomeWithEvidence, tolerated: u64) -> Option<String>
     Some(crate::text::truncate_with_ellipsis(reason, 200))
 }
 
-fn crash_note(run: &OutcomeWithEvidence) -> Option<&String> {
+fn crash_note(run: &Outcome) -> Option<&String> {
     let note = run.evidence.notes.iter().find(|note| note.kind == NoteKind::Crash);
     note.map(|note| &note.text)
 }
@@ -241,7 +242,7 @@ pub(super) struct Prober<'a> {
 struct Findings {
     report: ProbeReport,
     /// The last probe that has seen harm. Later probes are simpler.
-    harmful: Option<(Probe, OutcomeWithEvidence)>,
+    harmful: Option<(Probe, Outcome)>,
     /// The requests that fail even with small puts, as at a replica.
     tolerated: u64,
     /// Whether each small put is answered or refused.
@@ -275,7 +276,7 @@ impl Prober<'_> {
             // The new version may start slowly, or only on the data of the previous one.
             let plain = self.run(Probe::plain(delay_s), &mut Findings::default())?;
             if has_passed(&plain)
-                || matches!(plain.outcome.class, Some(FailureClass::Safety | FailureClass::Panic))
+                || matches!(plain.class, Some(FailureClass::Safety | FailureClass::Panic))
             {
                 let ProbeReport { abilities: new, failure, .. } = self.probe_server()?;
                 let old = report.abilities;
@@ -301,15 +302,15 @@ impl Prober<'_> {
     }
 
     /// Runs seed 0, and records any harm.
-    fn run(&self, probe: Probe, findings: &mut Findings) -> Result<OutcomeWithEvidence, Error> {
+    fn run(&self, probe: Probe, findings: &mut Findings) -> Result<Outcome, Error> {
         let settings = [self.user_settings, &probe.settings(), self.overrides].concat();
         let scenario = self.session.load_scenario(self.scenario, &settings)?;
-        let run = run_seed_with_evidence(self.session, &scenario, &Options::seed(0), "")?;
+        let run = run_seed(&scenario, self.session.registry, &Options::seed(0), Hooks::default())?;
         // With both settings and nothing else to find out, the seeds themselves send this load.
         let is_load_given = self.is_set("deletes")
             && self.is_set("value_size")
             && probe.abilities.opt_out(probe.abilities).is_empty();
-        if run.outcome.verdict == Verdict::Fail && !is_in_loop(&run) && !is_load_given {
+        if run.verdict == Verdict::Fail && !is_in_loop(&run) && !is_load_given {
             findings.harmful = Some((probe, run.clone()));
         }
         Ok(run)
@@ -322,10 +323,7 @@ impl Prober<'_> {
         let (overwrites, checks_recovery) =
             (probe.abilities.value_size > 0, !has_answered_all(&run));
         // It is a refusal only if the old value and the service are intact.
-        if problem.is_some()
-            && run.outcome.verdict != Verdict::Fail
-            && (overwrites || checks_recovery)
-        {
+        if problem.is_some() && run.verdict != Verdict::Fail && (overwrites || checks_recovery) {
             let checks_errors = checks_recovery && findings.answers_small_puts;
             // Errors count only once the load is under way, so each connection needs enough requests.
             let write_count = probe.write_count * probe.abilities.in_flight.unwrap_or(1);
@@ -351,15 +349,15 @@ impl Prober<'_> {
             return Ok(Some(plain));
         }
         let mut plain_run = self.run(plain, findings)?;
-        if unsuccessful_count(&plain_run) > 0 && plain_run.outcome.violations.is_empty() {
+        if unsuccessful_count(&plain_run) > 0 && plain_run.violations.is_empty() {
             plain.delay_s = DELAYS_S[1];
             plain_run = self.run(plain, findings)?;
         }
         if !has_passed(&plain_run) {
             // What fails with small puts says nothing about the other requests.
-            findings.harmful.take_if(|(it, _)| {
-                it.abilities != none && plain_run.outcome.verdict == Verdict::Fail
-            });
+            findings
+                .harmful
+                .take_if(|(it, _)| it.abilities != none && plain_run.verdict == Verdict::Fail);
             let text = "deletes, larger values and all else that a probe confirms, because a probe with small values did not pass";
             findings.report.omissions.push(text.into());
             return Ok(None);

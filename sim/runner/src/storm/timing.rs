@@ -4,13 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use seed::internal::{ServiceTimes, as_timing_probe};
-use seed::plan::{Plan, PlannedFault, Selector, When};
-use seed::run::Options;
+use seed::internal::{ServiceTimes, TriggerSource};
+use seed::plan::{Plan, PlannedFault, Selector, Timing};
+use seed::run::{Hooks, Options, run_seed};
 
 use crate::default_faults::USUAL_FAILOVER;
 use crate::error::Error;
-use crate::internal::run_seed_with_evidence;
 use crate::session::Session;
 
 /// The time from the first acknowledgement to the fault, in which the guess of the leader settles.
@@ -43,15 +42,9 @@ impl From<ServiceTimes> for ServiceTiming {
 
 /// A power loss sends no resets, so the other hosts must wait for their timeout.
 fn leader_failure() -> PlannedFault {
-    PlannedFault {
-        kind: "power_loss".into(),
-        params: Default::default(),
-        on: Selector::Leader,
-        when: When::Event { word: "op_ok".into(), on: None, nth: 1, after: FAULT_DELAY_NS },
-        lasts: 0,
-        origin: (0, 1),
-        each: None,
-    }
+    let source = TriggerSource::Event("op_ok".into());
+    let timing = Timing::Triggered { source, on: None, nth: 1, after: FAULT_DELAY_NS };
+    PlannedFault::power_loss(Selector::Leader, timing, 0, (0, 1))
 }
 
 /// Runs a storm's scenario. Its failures are left to the storm itself.
@@ -66,7 +59,7 @@ pub(super) fn measure(
         [("duration", "60s"), ("workload.0.think", "500ms..1s"), ("workload.0.delay", "0s")];
     let slow_load = slow_load.map(|(key, value)| (key.into(), value.into()));
     let scenario = session.load_scenario(scenario, &[user_settings, &slow_load].concat())?;
-    let probe = Arc::new(as_timing_probe(&scenario));
+    let probe = Arc::new(scenario.to_timing_probe());
     let options = |seed| Options {
         plan: Some(Plan {
             drawn: Vec::from_iter(is_cluster.then(leader_failure)),
@@ -76,7 +69,9 @@ pub(super) fn measure(
         ..Options::seed(seed)
     };
     let sample = |seed| -> Result<ServiceTiming, Error> {
-        Ok(run_seed_with_evidence(session, &probe, &options(seed), "")?.service_times.into())
+        Ok(run_seed(&probe, session.registry, &options(seed), Hooks::default())?
+            .service_times
+            .into())
     };
     let mut timing = sample(0)?;
     for seed in 1..FAILOVER_SAMPLES_MAX {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use host::NoteKind;
 use seed::check::MetricUnit;
 use seed::internal::Extrapolation;
-use seed::outcome::{FailureClass, NoEffectReason, OutcomeWithEvidence, Verdict, Violation, exit};
+use seed::outcome::{FailureClass, NoEffectReason, Outcome, Verdict, Violation, exit};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::column::RawMetric;
@@ -112,8 +112,8 @@ impl StoredMetrics {
 
 impl StudyRunRow {
     /// Extracts `metrics` from the outcome of a run.
-    pub(super) fn of(cell: &str, run: &OutcomeWithEvidence, metrics: &[String]) -> StudyRunRow {
-        let outcome = &run.outcome;
+    pub(super) fn of(cell: &str, run: &Outcome, metrics: &[String]) -> StudyRunRow {
+        let outcome = &run;
         let datum = |metric: &String| outcome.measure(metric).map(|m| (m.value, m.unit));
         let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
         let idle_kinds = |why: NoEffectReason| {

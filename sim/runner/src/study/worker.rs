@@ -12,9 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::Size;
-use seed::internal::try_run;
-use seed::outcome::OutcomeWithEvidence;
-use seed::run::Options;
+use seed::outcome::Outcome;
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
@@ -97,7 +96,7 @@ pub fn serve_study_requests(
         }
         let (_, hash, scenario) = loaded.as_ref().expect("the cell has been loaded");
         for seed in seeds {
-            match run_seed(session, scenario, seed) {
+            match run_and_save_costs(session, scenario, seed) {
                 Ok((run, costs_file)) => send_response(&StudyRunRow {
                     costs_file,
                     files_read: files_read.take_new(),
@@ -111,17 +110,17 @@ pub fn serve_study_requests(
 }
 
 /// Also saves the costs that a run which did not pass has measured, and returns their file.
-fn run_seed(
+fn run_and_save_costs(
     session: &Session,
     scenario: &Arc<Scenario>,
     seed: u64,
-) -> Result<(OutcomeWithEvidence, Option<PathBuf>), Error> {
-    let run = try_run(scenario, session.registry, &Options::seed(seed), Default::default(), None);
-    let run = run.map_err(|error| Error::of_run("", &error))?;
-    if !run.outcome.failed() {
+) -> Result<(Outcome, Option<PathBuf>), Error> {
+    let run = run_seed(scenario, session.registry, &Options::seed(seed), Hooks::default());
+    let run = run?;
+    if !run.failed() {
         return Ok((run, None));
     }
-    let costs_file = save_costs_of_run(session, scenario, seed, &run.outcome.digest)?;
+    let costs_file = save_costs_of_run(session, scenario, seed, &run.digest)?;
     Ok((run, costs_file))
 }
 

@@ -8,7 +8,7 @@ mod statistics;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use seed::internal::{OperationClass, explicit_settings};
+use seed::internal::OperationClass;
 use seed::scenario::Scenario;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -87,7 +87,7 @@ fn hash_of_test(scenario: &Scenario) -> String {
         ["duration", "recovery", "workload", "fault", "swarm"].contains(&table)
             && ![".project", ".run", ".files"].iter().any(|name| key.ends_with(name))
     };
-    let settings = explicit_settings(scenario).filter(|it| is_test(&it.key));
+    let settings = scenario.explicit_settings().filter(|it| is_test(&it.key));
     short_hash(
         settings.map(|it| format!("{}={}\n", it.key, it.value)).collect::<String>().as_bytes(),
     )

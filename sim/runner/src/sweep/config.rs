@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use seed::internal::ci_weight;
 use seed::scenario::Scenario;
 
 use super::known::{FailureKindKey, KnownFailures};
@@ -154,7 +153,7 @@ impl FailurePolicy {
     /// Returns an empty tally for one of `shards` shards.
     pub(super) fn empty_tally(&self, scenario: &Scenario, shards: u64, is_fix: bool) -> SweepTally {
         let mut tally = SweepTally::new(shards, self.inconclusive_tolerance);
-        tally.swarm_of = (ci_weight(scenario) > 0).then(|| scenario.cluster.node.0.clone());
+        tally.swarm_of = (scenario.ci.weight > 0).then(|| scenario.cluster.node.0.clone());
         tally.is_cluster = scenario.cluster.hosts > 1;
         tally.known_failures =
             self.known_failures.shared_with(&scenario.name, tally.swarm_of.as_deref());

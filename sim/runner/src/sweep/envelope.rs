@@ -17,8 +17,6 @@ use crate::seeds::SeedSet;
 
 /// The latest format. It adds aimed runs, whose `seed` is only a number.
 pub const SCHEMA_VERSION: u64 = 3;
-/// The format of a sweep without aimed runs.
-const SCHEMA_WITHOUT_AIMS: u64 = 2;
 
 /// The contents of `envelope.json`. Optional fields are missing in the files of earlier versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +103,7 @@ impl SweepManifest {
             executable_hash().map_err(|e| Error::io(Path::new("this program"), &e))?;
         program.extend(external_programs_hash(scenario));
         Ok(SweepManifest {
-            schema: if loaded.spec.search { SCHEMA_VERSION } else { SCHEMA_WITHOUT_AIMS },
+            schema: SCHEMA_VERSION,
             tool: env!("CARGO_PKG_VERSION").to_string(),
             program,
             scenario: scenario.name.clone(),
@@ -138,7 +136,6 @@ impl SweepManifest {
     /// Adds the aimed runs of a list of seeds.
     pub fn with_listed_aims(mut self, aims: &BTreeMap<u64, AimedRun>) -> SweepManifest {
         if !aims.is_empty() {
-            self.schema = SCHEMA_VERSION;
             self.listed = Some(short_hash(format!("{:?} {aims:?}", self.listed).as_bytes()));
         }
         self

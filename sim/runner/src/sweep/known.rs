@@ -23,7 +23,6 @@ use crate::root_cause::{FailureCause, difference};
 use crate::stored_text;
 
 const FORMAT: u64 = 3;
-const FORMAT_WITHOUT_CAUSES: u64 = 2;
 /// A sample forgets a failure that it would have shown this often on average. One that is still there
 /// is then forgotten with a probability of 0.1%.
 const EXPECTED_COUNT_TO_FORGET: f64 = 7.0;
@@ -110,7 +109,7 @@ impl KnownFailure {
         let FailureKindKey { scenario, class, check, .. } = key.clone();
         let ViolationKind { code, place, .. } = kind.clone();
         KnownFailure {
-            format: FORMAT_WITHOUT_CAUSES,
+            format: FORMAT,
             scenario,
             class,
             check,
@@ -233,7 +232,7 @@ impl KnownFailures {
             let Some(entry) = entry.as_mut().filter(|_| is_absent) else { return true };
             let Some(Frequency { failed, seeds }) = entry.frequency else { return true };
             let absent_in = seed_count.saturating_add(entry.absent_in.unwrap_or(0));
-            entry.absent_in = (entry.format == FORMAT).then_some(absent_in);
+            entry.absent_in = Some(absent_in);
             // Only an aimed run may have had it.
             let rate = failed.max(1) as f64 / seeds.max(1) as f64;
             rate * (absent_in as f64) < EXPECTED_COUNT_TO_FORGET
@@ -245,9 +244,6 @@ impl KnownFailures {
         let key = failure.key();
         if let Some(earlier) = self.entries.remove(&key).flatten() {
             failure.inherit(earlier, is_sample);
-        }
-        if failure.swarm_of.is_some() || !failure.causes.is_empty() {
-            failure.format = FORMAT;
         }
         self.entries.insert(key, Some(failure));
     }
@@ -270,7 +266,7 @@ impl KnownFailures {
         for entry in self.entries.values().flatten().filter(|it| it.scenario != scenario) {
             let is_sibling = swarm_of.is_some() && entry.swarm_of.as_deref() == swarm_of;
             let is_same_storm =
-                entry.format == FORMAT && without_hash(&entry.scenario) == without_hash(scenario);
+                !entry.causes.is_empty() && without_hash(&entry.scenario) == without_hash(scenario);
             if is_sibling || is_same_storm {
                 // Unless this swarm has a line for it, its sample did not have the failure.
                 let seeds = entry.sibling_seeds.get(scenario).copied().unwrap_or(own_seed_count);
@@ -381,8 +377,9 @@ fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), Stri
     let invalid = |error| format!("not a valid known failure: {error}");
     match value["format"].as_u64() {
         None | Some(1) => Ok((serde_json::from_value(value).map_err(invalid)?, None)),
-        Some(FORMAT_WITHOUT_CAUSES | FORMAT) => {
+        Some(2..=FORMAT) => {
             let mut entry: KnownFailure = serde_json::from_value(value).map_err(invalid)?;
+            entry.format = FORMAT;
             if entry.causes.iter().any(|it| it.count == 0 || it.count > u64::from(u32::MAX)) {
                 return Err("the `count` of a cause is out of range".to_string());
             }

@@ -16,8 +16,10 @@ mod shards;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use seed::internal::charges_computation;
+pub use layout::{Merge, plan_merges};
+use lines::MergedLines;
 use seed::outcome::exit;
+use shards::Shards;
 
 use super::config::FailurePolicy;
 use super::directory::{self, SCENARIO_COPY_DIRECTORY, parse_seed_result};
@@ -36,9 +38,6 @@ use crate::saved_plans::{self, PlanReplaySettings};
 use crate::session::Session;
 use crate::text::quote_toml_string;
 use crate::{costs, json};
-pub use layout::{Merge, plan_merges};
-use lines::MergedLines;
-use shards::Shards;
 
 /// Merges the sweeps in `dirs` into `out` and summarises them. `observer` receives every seed, in
 /// order.
@@ -91,7 +90,7 @@ impl Merge {
         let is_fix = session.is_fix_scenario(&run_spec.scenario, scenario);
         let mut tally = policy.empty_tally(scenario, 1, is_fix);
         let lines = MergedLines::index(session, &shards)?;
-        let has_costs = charges_computation(scenario);
+        let has_costs = scenario.charges_computation();
         let results_path = self.out.join("results.jsonl");
         let mut read_error = None;
         let written = write_atomically_with(&results_path, |out| {

@@ -18,7 +18,6 @@ use crate::origin::RunProvenance;
 use crate::saved_plans::{self, PlanReplayReport};
 use crate::seeds::{SeedSet, Shard};
 use crate::session::Session;
-use seed::internal::charges_computation;
 
 /// The result of a sweep of one scenario.
 #[derive(Clone)]
@@ -98,7 +97,7 @@ impl SweepResult {
     /// The changes with which the run `number` replays: the sweep's, and the costs that it measured.
     #[doc(hidden)]
     pub fn overrides_of_run(&self, number: u64) -> RunOverrides {
-        let directory = self.results_path.parent().filter(|_| charges_computation(&self.scenario));
+        let directory = self.results_path.parent().filter(|_| self.scenario.charges_computation());
         let file = directory.map(|directory| costs::path_in_sweep(directory, number));
         self.run_spec.overrides.with_costs(file.as_deref().filter(|file| file.is_file()))
     }

@@ -211,7 +211,7 @@ impl<'a> Sweep<'a> {
         let pending_count = seeds.count() - result_lines_by_seed.len() as u64;
         let tasks = if config.run_spec.search {
             let memory = config.site_memory.pin_in(&dir, !result_lines_by_seed.is_empty())?;
-            if let Err(why) = seed::internal::aimable_fault_kinds(scenario) {
+            if let Err(why) = scenario.aimable_fault_kinds() {
                 let name = &scenario.name;
                 session.emit_diagnostic(&format!("{name}: the search adds no faults: {why}\n"));
             }
@@ -435,7 +435,7 @@ impl LockedSweep<'_> {
         let is_over = AtomicBool::new(false);
         let stop_workers = || stop() || is_over.load(Ordering::SeqCst);
         let directory = self.sweep.directory();
-        let has_costs = seed::internal::charges_computation(&loaded_spec.scenario);
+        let has_costs = loaded_spec.scenario.charges_computation();
         let announce = |run: &SeedResult| {
             // Its command names the file of its costs. An error recurs when the result is stored.
             let prepare = || _ = has_costs.then(|| store_costs(&directory, &mut run.clone()));

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use host::text::shell_quote;
 use seed::check::PropertyKind;
 use seed::history::Trace;
-use seed::internal::{StoredCosts, charges_computation, costs_of_seed, with_costs, with_sites};
-use seed::outcome::{FaultTally, OutcomeWithEvidence, Verdict};
+use seed::internal::StoredCosts;
+use seed::outcome::{FaultTally, Outcome, Verdict};
 use seed::run::Options;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
@@ -159,14 +159,14 @@ impl LoadedRunSpec {
         } else {
             (self.scenario.clone(), *number)
         };
-        let result = if charges_computation(&scenario) {
+        let result = if scenario.charges_computation() {
             // The runs of a search share seeds. Each starts without the costs of the others, or its
             // result would depend on which of them its worker has run.
             let given = costs.as_deref().and_then(|text| StoredCosts::parse(text).ok());
-            let given = given.map_or_else(|| costs_of_seed(&scenario, seed), |it| it.costs);
-            let scenario = Arc::new(with_costs(&scenario, given));
+            let given = given.map_or_else(|| scenario.costs_of_seed(seed), |it| it.costs);
+            let scenario = Arc::new(scenario.with_costs(given));
             let result = self.run_seed(session, &scenario, seed, request);
-            let text = to_file_text(&scenario, costs_of_seed(&scenario, seed));
+            let text = to_file_text(&scenario, scenario.costs_of_seed(seed));
             SeedResult { measured_costs: Some(text), ..result }
         } else {
             self.run_seed(session, &scenario, seed, request)
@@ -184,8 +184,8 @@ impl LoadedRunSpec {
     ) -> SeedResult {
         let options = Options { seed, perturbed: request.is_rerun, ..self.options.clone() };
         let started_at = Instant::now();
-        let recording = request.examines.then(|| Arc::new(with_sites(scenario, None)));
-        let (run, branches) = match branch::explore_with_evidence(
+        let recording = request.examines.then(|| Arc::new(scenario.with_sites(None)));
+        let (run, branches) = match branch::explore(
             recording.as_ref().unwrap_or(scenario),
             session.registry,
             &options,
@@ -197,18 +197,18 @@ impl LoadedRunSpec {
                     seed,
                     Verdict::Unknown,
                     None,
-                    &why,
+                    &why.to_string(),
                 );
             }
         };
         let mut result = SeedResult::of(&run);
-        if request.examines && run.outcome.class.is_some() {
+        if request.examines && run.class.is_some() {
             let timeout = REPLAY_TIMEOUT_MIN + REPLAY_TIMEOUT_FACTOR * started_at.elapsed();
             let replayer = Replayer::new(session.registry, &|| false, timeout);
             result.examined = ExaminedRun::of(&replayer, scenario, &options, &run).ok();
         }
         if self.spec.track_coverage {
-            result.coverage = Some(coverage::state_fault_pairs(&run.outcome).into_keys().collect());
+            result.coverage = Some(coverage::state_fault_pairs(&run).into_keys().collect());
         }
         if self.spec.branch_check_and_count.is_some() {
             record_branch_results(&mut result, &branches);
@@ -219,40 +219,40 @@ impl LoadedRunSpec {
 
 /// Records the branches in a seed's result. The first branch that failed determines the seed's
 /// verdict.
-fn record_branch_results(result: &mut SeedResult, branches: &[(Branch, OutcomeWithEvidence)]) {
-    let to_result = |(branch, run): &(Branch, OutcomeWithEvidence)| BranchResult {
+fn record_branch_results(result: &mut SeedResult, branches: &[(Branch, Outcome)]) {
+    let to_result = |(branch, run): &(Branch, Outcome)| BranchResult {
         branch: branch.to_string(),
-        verdict: run.outcome.verdict,
-        digest: run.outcome.digest.clone(),
+        verdict: run.verdict,
+        digest: run.digest.clone(),
     };
     result.branches = Some(branches.iter().map(to_result).collect());
     result.branched = (!branches.is_empty()).then(|| sum_over_seed_branches(branches));
-    let failed = branches.iter().filter(|(_, run)| run.outcome.failed());
-    let Some((branch, run)) = failed.min_by_key(|(_, run)| run.outcome.class.is_none()) else {
+    let failed = branches.iter().filter(|(_, run)| run.failed());
+    let Some((branch, run)) = failed.min_by_key(|(_, run)| run.class.is_none()) else {
         return;
     };
     result.branch = Some(branch.to_string());
-    result.verdict = run.outcome.verdict;
-    result.class = run.outcome.class;
-    result.violations = run.outcome.violations.clone();
+    result.verdict = run.verdict;
+    result.class = run.class;
+    result.violations = run.violations.clone();
     let details = result.details.get_or_insert_default();
-    details.undecided = run.outcome.undecided.clone();
+    details.undecided = run.undecided.clone();
     details.mistake = run.evidence.test_mistake.clone();
     details.operations = run.evidence.violation_operations.clone();
 }
 
-fn sum_over_seed_branches(branches: &[(Branch, OutcomeWithEvidence)]) -> BranchTotals {
+fn sum_over_seed_branches(branches: &[(Branch, Outcome)]) -> BranchTotals {
     let mut faults: BTreeMap<&str, FaultTally> = BTreeMap::new();
     let mut sometimes: BTreeMap<&str, u64> = BTreeMap::new();
     for (_, run) in branches {
-        for fault in &run.outcome.faults {
+        for fault in &run.faults {
             let zero = || FaultTally { kind: fault.kind.clone(), drawn: 0, fired: 0, effects: 0 };
             let sum = faults.entry(&fault.kind).or_insert_with(zero);
             sum.drawn += fault.drawn;
             sum.fired += fault.fired;
             sum.effects += fault.effects;
         }
-        for (name, count) in &run.outcome.sometimes {
+        for (name, count) in &run.sometimes {
             *sometimes.entry(name).or_default() += count;
         }
     }

@@ -10,16 +10,14 @@ use std::sync::Arc;
 
 use host::internal::invariants::SelfCheck;
 use seed::history::Trace;
-use seed::internal::charges_computation;
 use seed::outcome::exit;
-use seed::run::Options;
+use seed::run::{Hooks, Options, run_seed};
 use seed::scenario::Scenario;
 
 use super::compare::{Difference, DivergencePoint, RunFingerprint, compare, find_divergence};
 use super::witness::PerturbedChild;
 use crate::changes::RunOverrides;
 use crate::error::Error;
-use crate::internal::run_seed;
 use crate::session::{Session, save_costs_of_run};
 
 /// The result of [`verify_determinism`].
@@ -89,11 +87,11 @@ pub fn verify_determinism(
     let seed = options.seed;
     let run_here = |window: &Range<u64>| {
         let options = Options { window: window.clone(), ..options.clone() };
-        run_seed(session, scenario, &options, "")
+        run_seed(scenario, session.registry, &options, Hooks::default())
     };
     let spawn = |overrides| PerturbedChild::spawn(name_or_path, seed, overrides, &(0..0));
     // The child runs concurrently, unless it needs the costs that the first run measures.
-    let child = (!charges_computation(scenario)).then(|| spawn(overrides)).transpose()?;
+    let child = (!scenario.charges_computation()).then(|| spawn(overrides)).transpose()?;
     let first = SelfCheck::THOROUGH.apply(|| run_here(&(0..0)))?;
     let costs = save_costs_of_run(session, scenario, seed, &first.digest)?;
     let overrides = &overrides.with_costs(costs.as_deref());

@@ -10,13 +10,12 @@ use std::process::{Child, Command, Stdio};
 use seed::digest::DigestEntry;
 use seed::history::Trace;
 use seed::outcome::exit;
-use seed::run::Options;
+use seed::run::{Hooks, Options, run_seed};
 use serde::{Deserialize, Serialize};
 
 use super::compare::RunFingerprint;
 use crate::changes::RunOverrides;
 use crate::error::Error;
-use crate::internal::run_seed;
 use crate::json;
 use crate::session::Session;
 use crate::trace_file::TraceLine;
@@ -51,10 +50,10 @@ pub fn run_as_perturbed_child(
     let options = session.run_options(&scenario, Some(seed), overrides, Trace::Off)?;
     for other in [seed ^ 0x5555, seed.wrapping_add(1)] {
         let before = Options { seed: other, perturbed: true, ..options.clone() };
-        run_seed(session, &scenario, &before, "")?;
+        run_seed(&scenario, session.registry, &before, Hooks::default())?;
     }
     let options = Options { perturbed: true, other_wall: !scenario.dated, window, ..options };
-    let outcome = run_seed(session, &scenario, &options, "")?;
+    let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
     drop(heap);
     Ok(json::to_json_line(&PerturbedChildOutput {
         digest: outcome.digest,

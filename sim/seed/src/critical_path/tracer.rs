@@ -15,7 +15,7 @@ use super::requests::Requests;
 use super::strands::Strands;
 use super::{BusyThread, TimeBreakdown, Wait};
 use crate::Time;
-use crate::event::{ClientEvent, KernelEvent, OpOutcome, PhaseTimes};
+use crate::event::{ClientEvent, KernelEvent, OpOutcome, Phase, PhaseTimes};
 use crate::series::OperationClass;
 
 /// How far back the cause of an election is sought. A longer single wait is still found.
@@ -139,10 +139,10 @@ impl Tracer {
             KernelEvent::Collected { ns, .. } => {
                 self.on_stop(host, Wait::GarbageCollection, self.now.saturating_sub(*ns))
             }
-            KernelEvent::Phase { name: "load" } => self.load.start = self.now,
-            KernelEvent::Phase { name } => {
+            KernelEvent::Phase(Phase::Load) => self.load.start = self.now,
+            KernelEvent::Phase(phase) => {
                 self.load.end = phases.load_ended.unwrap_or(Time::MAX);
-                if *name == "blackout" {
+                if *phase == Phase::FinalFault {
                     self.operations.forget_open();
                 }
             }

@@ -4,7 +4,7 @@ use super::faults::named_targets;
 use super::{Engine, FaultPlanEntry};
 use crate::Time;
 use crate::history::History;
-use crate::plan::{DrawnFault, FaultPhase, Selector, Timing};
+use crate::plan::{FaultPhase, PlannedFault, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{Countdown, EngineEvent, NodeSet, World};
 
@@ -63,7 +63,8 @@ impl Engine {
 
     fn arm(&self, world: &mut World, history: &mut History, plan_entry: usize, now: Time) {
         let entry = &self.config.fault_plan[plan_entry].0;
-        if let Some(DrawnFault { recurrence: Some(recurrence), origin, .. }) = entry.as_sampled() {
+        if let Some(PlannedFault { recurrence: Some(recurrence), origin, .. }) = entry.as_sampled()
+        {
             world.env.faults.add_repeating(plan_entry, origin.0, *recurrence);
         }
         let at = match (entry.timing(), entry) {

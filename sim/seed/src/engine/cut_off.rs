@@ -5,8 +5,9 @@
 
 use super::{Engine, RunPhase};
 use crate::Time;
+use crate::event::Phase;
 use crate::fault::FaultControl;
-use crate::internal::{CUT_OFF_PHASE, ProbeStage, ServiceEvent};
+use crate::internal::{ProbeStage, ServiceEvent};
 
 impl Engine {
     /// Calls `act` for both directions of each link between the minority and the other nodes.
@@ -25,7 +26,7 @@ impl Engine {
 
     pub(super) fn start_cut_off_phase(&mut self, now: Time) {
         let entry = self.run_handle.world().env.faults.add_scripted();
-        self.enter_phase(RunPhase::CutOff { entry }, CUT_OFF_PHASE);
+        self.enter_phase(RunPhase::CutOff { entry }, Phase::MinorityCutOff);
         self.for_each_cut_link(entry, |control, from, to| control.cut(from, to));
         let mut world = self.run_handle.world();
         world.env.faults.periods.on_begin(now);

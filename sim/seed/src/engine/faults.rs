@@ -13,7 +13,7 @@ use crate::Time;
 use crate::event::KernelEvent;
 use crate::fault::FaultControl;
 use crate::model::files::SurvivorsByHost;
-use crate::plan::{DrawnFault, FiredFault, ROLLOUT_KIND, Selector, Timing};
+use crate::plan::{FiredFault, PlannedFault, ROLLOUT_KIND, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, NodeSet, World};
 
@@ -56,13 +56,13 @@ impl Engine {
         }
         let (mut hosts, mut fired) = match plan {
             FaultPlanEntry::Replayed(fired, timing) => {
-                control.replayed_power_losses = fired.recorded_survivors().cloned();
+                control.replayed_power_losses = fired.survivors.clone();
                 let all = &control.world.env.hosts;
                 let recorded = fired.hosts.iter().filter_map(|name| all.index_of(name));
                 let hosts: Vec<usize> = recorded.map(|host| self.node_mapping.get(host)).collect();
                 let at =
                     if timing.is_some() || placement.is_some() || is_last { at } else { fired.at };
-                let mut fired = FiredFault { survivors: Vec::new(), at, ..fired.clone() };
+                let mut fired = FiredFault { survivors: Some(Vec::new()), at, ..fired.clone() };
                 if placement.is_some() {
                     fired.hosts = hosts.iter().map(|host| control.host_name(*host)).collect();
                 }
@@ -105,7 +105,7 @@ impl Engine {
                     at,
                     trigger,
                     lasts: sampled.lasts,
-                    survivors: Vec::new(),
+                    survivors: Some(Vec::new()),
                     origin: sampled.origin,
                     when: None,
                 };
@@ -137,7 +137,7 @@ impl Engine {
             let at = fired.at + fired.lasts;
             control.world.env.scheduler.schedule(at, EngineEvent::FaultEnd { plan_entry });
         }
-        fired.survivors = finish_action(control, at);
+        fired.survivors = Some(finish_action(control, at));
         // The fault's own event precedes the events that it caused.
         let kind = fired.kind.clone();
         world.env.event_outbox.push_front(hosts[0], KernelEvent::Fault { kind, text });
@@ -184,7 +184,7 @@ impl Engine {
         let mut control =
             FaultControl::new(&mut world, plan_entry, key, RNG_STEP_FAULT_FOLLOW_UP + number);
         if let FaultPlanEntry::Replayed(fired, _) = plan {
-            control.replayed_power_losses = fired.recorded_survivors().cloned();
+            control.replayed_power_losses = fired.survivors.clone();
         }
         fault.again(&mut control, hosts, number);
         control.announce_clock_changes(plan.kind_and_params().0);
@@ -192,7 +192,7 @@ impl Engine {
         if let Some((_, fired)) =
             self.report.fired_faults.iter_mut().find(|(l, _)| *l == plan_entry)
         {
-            fired.survivors.extend(survivors);
+            fired.survivors.get_or_insert_default().extend(survivors);
         }
     }
 
@@ -302,7 +302,7 @@ fn guess_leader(
 fn select_hosts(
     control: &mut FaultControl<'_>,
     history: &crate::history::History,
-    fault: &DrawnFault,
+    fault: &PlannedFault,
     event_host: Option<usize>,
     spared: NodeSet,
 ) -> Vec<usize> {

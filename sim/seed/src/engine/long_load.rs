@@ -5,7 +5,8 @@
 
 use super::{Engine, RunPhase};
 use crate::Time;
-use crate::internal::{RENEWED_LOAD_PHASE, RenewedLoad, SOAK_PHASE};
+use crate::event::Phase;
+use crate::internal::RenewedLoad;
 
 const POLL_NS: Time = 250_000_000;
 const SOAK_OPERATIONS_MAX: u64 = 1_000;
@@ -58,7 +59,7 @@ impl Engine {
         let latest = now + self.config.soak_ns;
         self.run_handle.world().run_status.soak_ends_at = Some(latest);
         let limit = self.limit(now, latest, SOAK_OPERATIONS_MAX);
-        self.enter_phase(RunPhase::Soak(limit), SOAK_PHASE);
+        self.enter_phase(RunPhase::Soak(limit), Phase::Soak);
     }
 
     /// Takes the place of a probe, and of the rest of the run.
@@ -73,7 +74,7 @@ impl Engine {
         // A shrunk plan says which operations of the first load matter.
         self.config.operation_mask = Default::default();
         let limit = self.limit(now + RENEWED_NS_MIN, now + RENEWED_NS_MAX, RENEWED_OPERATIONS);
-        self.enter_phase(RunPhase::RenewedLoad(limit), RENEWED_LOAD_PHASE);
+        self.enter_phase(RunPhase::RenewedLoad(limit), Phase::RenewedLoad);
         self.start_clients(self.config.load_clients.clone(), |it, client| it.load(client));
     }
 }

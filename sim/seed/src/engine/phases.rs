@@ -14,7 +14,7 @@ use super::{
 use crate::Time;
 use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
-use crate::event::KernelEvent;
+use crate::event::{KernelEvent, Phase};
 use crate::evidence::ViolationKind;
 use crate::internal::ProbeStage;
 use crate::model::files::survivors_on;
@@ -27,9 +27,9 @@ use crate::world::{EngineEvent, PowerLossSpec};
 const BRANCH_RNG_DISCARDS_MAX: u64 = 61;
 
 impl Engine {
-    pub(super) fn enter_phase(&mut self, stage: RunPhase, name: &'static str) {
-        (self.phase, self.phase_name) = (stage, name);
-        self.run_handle.emit_event(&mut self.run_handle.world(), 0, &KernelEvent::Phase { name });
+    pub(super) fn enter_phase(&mut self, stage: RunPhase, phase: Phase) {
+        (self.phase, self.phase_name) = (stage, phase.name());
+        self.run_handle.emit_event(&mut self.run_handle.world(), 0, &KernelEvent::Phase(phase));
     }
 
     /// Advances to the next phase if the current one is finished.
@@ -71,10 +71,10 @@ impl Engine {
                 if clients_left > 0 && self.config.soak_ns > 0 {
                     return self.start_soak(now);
                 }
-                self.start_settle_phase(now, "settle");
+                self.start_settle_phase(now, Phase::Settle);
             }
             RunPhase::Soak(limit) if self.has_reached(limit, now) => {
-                self.start_settle_phase(now, "settle")
+                self.start_settle_phase(now, Phase::Settle)
             }
             RunPhase::IdleBeforeRenewedLoad { deadline } if now >= deadline => {
                 self.start_renewed_load(now)
@@ -122,7 +122,7 @@ impl Engine {
             return self.start_load_phase(now);
         };
         let deadline = now + SETUP_WORKLOAD_TIMEOUT_NS;
-        self.enter_phase(RunPhase::Prepare { round, deadline }, "prepare");
+        self.enter_phase(RunPhase::Prepare { round, deadline }, Phase::Prepare);
         self.run_handle.history().in_prepare_phase = true;
         self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         self.start_clients(numbers, |workload, client| workload.prepare(client));
@@ -130,7 +130,7 @@ impl Engine {
 
     fn start_load_phase(&mut self, now: Time) {
         let deadline = now + self.config.load_phase_ns;
-        self.enter_phase(RunPhase::Load { deadline }, "load");
+        self.enter_phase(RunPhase::Load { deadline }, Phase::Load);
         {
             let mut world = self.run_handle.world();
             world.run_status.begin_load(now);
@@ -218,10 +218,10 @@ impl Engine {
             }
         }
         if !has_recovery {
-            return self.start_settle_phase(now, "heal");
+            return self.start_settle_phase(now, Phase::Heal);
         }
         let deadline = now + self.config.recovery_phase_ns;
-        self.enter_phase(RunPhase::Recovery { deadline }, "heal");
+        self.enter_phase(RunPhase::Recovery { deadline }, Phase::Heal);
         let mut world = self.run_handle.world();
         world.env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         // If all clients have already finished, the recovery phase ends immediately.
@@ -238,17 +238,17 @@ impl Engine {
     }
 
     /// Starts the settle phase, which has neither workloads nor faults.
-    fn start_settle_phase(&mut self, now: Time, name: &'static str) {
+    fn start_settle_phase(&mut self, now: Time, phase: Phase) {
         if self.config.recovery_phase_ns > 0 {
             self.end_load_phase(now);
         }
         if self.config.probes_service {
-            self.enter_phase(RunPhase::AwaitBlockedClients { load_ended_at: now }, name);
+            self.enter_phase(RunPhase::AwaitBlockedClients { load_ended_at: now }, phase);
             return self.advance_phase_at(now);
         }
         let started_at = now.max(self.load_extension.backoff_ends_at);
         let deadline = started_at + self.config.settle_phase_ns;
-        self.enter_phase(RunPhase::Settle { started_at, deadline }, name);
+        self.enter_phase(RunPhase::Settle { started_at, deadline }, phase);
         self.advance_phase_at(started_at + LIVENESS_POLL_NS);
     }
 
@@ -319,7 +319,7 @@ impl Engine {
     fn inject_final_fault(&mut self, now: Time) {
         let fault = self.config.final_fault;
         let deadline = if fault == FinalFault::None { now } else { now + FINAL_FAULT_DOWNTIME_NS };
-        self.enter_phase(RunPhase::FinalFaultDowntime { deadline }, "blackout");
+        self.enter_phase(RunPhase::FinalFaultDowntime { deadline }, Phase::FinalFault);
         let mut world = self.run_handle.world();
         if fault != FinalFault::None {
             world.env.faults.periods.on_begin(now);
@@ -356,7 +356,7 @@ impl Engine {
         if numbers.is_empty() || self.config.skips_load {
             return self.await_stable_hosts(now);
         }
-        self.enter_phase(RunPhase::FinalCommand, "final_command");
+        self.enter_phase(RunPhase::FinalCommand, Phase::FinalCommand);
         self.start_clients(numbers, |workload, client| workload.final_command(client));
         self.advance_phase_at(now);
     }
@@ -458,7 +458,7 @@ impl Engine {
         let retries_ns = retries.map_or(0, |it| nanos(it).max(self.config.settle_phase_ns));
         let timeout_ns = retries_ns + self.config.settle_phase_ns.max(self.config.load_phase_ns);
         let deadline = now + timeout_ns;
-        self.enter_phase(RunPhase::ReadBack { deadline, timeout_ns }, "read_back_begins");
+        self.enter_phase(RunPhase::ReadBack { deadline, timeout_ns }, Phase::ReadBack);
         self.run_handle.world().env.scheduler.schedule(deadline, EngineEvent::AdvancePhase);
         let all = (0..self.config.client_workloads.len()).collect();
         self.start_clients(all, |workload, client| workload.read_back(client));

@@ -7,7 +7,8 @@ use host::unit::nanos;
 use super::{Engine, LIVENESS_POLL_NS, RunPhase};
 use crate::Time;
 use crate::blocked::describe_host;
-use crate::internal::{INSPECTION_PHASE, OpenRequest, ProbeStage, ServiceEvent};
+use crate::event::Phase;
+use crate::internal::{OpenRequest, ProbeStage, ServiceEvent};
 
 /// A client whose request is this old at the end of the load may be blocked for good.
 const BLOCKED_MIN_NS: Time = 1_000_000_000;
@@ -110,7 +111,7 @@ impl Engine {
         if numbers.is_empty() || is_replaced {
             return self.start_probe(now, ProbeStage::AfterHeal);
         }
-        self.enter_phase(RunPhase::Inspection, INSPECTION_PHASE);
+        self.enter_phase(RunPhase::Inspection, Phase::Inspection);
         self.start_clients(numbers, |workload, client| workload.inspect(client));
         self.advance_phase_at(now);
     }
@@ -134,7 +135,7 @@ impl Engine {
         if let Some(load) = self.config.renewed_load.filter(|load| load.stage == stage) {
             return self.await_renewed_load(now, load);
         }
-        self.enter_phase(RunPhase::Probe(stage), "new_clients");
+        self.enter_phase(RunPhase::Probe(stage), Phase::NewClients);
         let numbers = self.config.load_clients.clone();
         self.start_clients(
             numbers,

@@ -5,13 +5,12 @@
 use host::unit::Size;
 
 use super::control::FaultControl;
-use crate::internal::IoEffect;
 use crate::model::latent::{DamageCause, DamageKind};
 use crate::model::tolerance::Budget;
 use crate::world::MadsimApi;
 
 pub use crate::model::latent::DamageOnset;
-pub use crate::world::IoFaultKind;
+pub use crate::world::{AfterFailedFsync, IoEffect};
 
 impl FaultControl<'_> {
     /// Stalls the host's disk device. If the device is shared, all of its hosts stall.
@@ -78,13 +77,7 @@ impl FaultControl<'_> {
     /// Injects an I/O fault into the host's operations on files whose names start with `prefix`. A
     /// fault that silently loses durable data needs room in the `[tolerates]` budget. Returns false
     /// if that budget spares the host.
-    pub fn inject_io_fault(&mut self, host: usize, prefix: &str, io_fault: IoFaultKind) -> bool {
-        self.inject_io_effect(host, prefix, io_fault.into())
-    }
-
-    /// Like [`Self::inject_io_fault`], for the kinds that only Wavetank's own faults can use.
-    #[doc(hidden)]
-    pub fn inject_io_effect(&mut self, host: usize, prefix: &str, io_fault: IoEffect) -> bool {
+    pub fn inject_io_fault(&mut self, host: usize, prefix: &str, io_fault: IoEffect) -> bool {
         self.cannot_reach(MadsimApi::Fs);
         if io_fault.loses_data_silently() && !self.try_admit_to_budget(host, Budget::Forgets) {
             return false;

@@ -27,7 +27,7 @@ pub struct Survivor {
 }
 
 /// What survived a power loss, by the name of the host.
-pub(crate) type SurvivorsByHost = Vec<(String, Vec<Survivor>)>;
+pub type SurvivorsByHost = Vec<(String, Vec<Survivor>)>;
 
 /// A host that `record` does not list had nothing to lose.
 pub(crate) fn survivors_on<'a>(record: &'a SurvivorsByHost, host: &str) -> &'a [Survivor] {

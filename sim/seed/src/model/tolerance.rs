@@ -17,11 +17,7 @@
 //! Source: TigerBeetle's ClusterFaultAtlas, which counts blocks. Here the unit is a whole host,
 //! because one durability guarantee may span several files.
 
-use std::any::Any;
 use std::collections::BTreeSet;
-use std::fmt::Debug;
-use std::panic::RefUnwindSafe;
-use std::sync::Arc;
 
 /// One of the two budgets of `[tolerates]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,9 +28,6 @@ pub enum Budget {
     Forgets,
 }
 
-/// Any shared value with the auto traits that [`CorruptionBudgets`] has promised.
-pub(crate) trait Opaque: Any + Debug + Send + Sync + RefUnwindSafe {}
-
 /// The two corruption budgets and the hosts charged to each.
 #[derive(Clone, Debug, Default)]
 pub struct CorruptionBudgets {
@@ -42,8 +35,6 @@ pub struct CorruptionBudgets {
     max_silent_loss_hosts: usize,
     damaged_hosts: BTreeSet<usize>,
     silent_loss_hosts: BTreeSet<usize>,
-    /// Not part of this model: the slot for `scenario::details`.
-    pub(crate) scenario_details: Option<Arc<dyn Opaque>>,
 }
 
 impl CorruptionBudgets {

@@ -1,7 +1,7 @@
 //! What the faults of a plan were anchored to. Times replay a run only on the build that recorded
 //! it; with anchors, another build can look for the same situation.
 //!
-//! A [`Plan`](super::Plan) is frozen, so the anchors travel beside it. In a file they are the key
+//! In a file they are the key
 //! `anchor` of a `[[fired]]` entry, and the table `[anchors]`.
 
 use std::collections::{BTreeMap, BTreeSet};

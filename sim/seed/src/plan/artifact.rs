@@ -8,7 +8,7 @@
 //! `when = { event = "appended", on = "n1", nth = 3, after = "1ms" }`.
 //!
 //! Format 2 adds `[[final_survivors]]`, which record the final power loss, and `survivors = "sampled"`.
-//! Format 3 adds [anchors](super::anchors). A plan is written in the lowest format that holds it.
+//! Format 3 adds [anchors](super::anchors).
 //!
 //! A saved plan records its result in `[expect]`, and hashes of its inputs in `[envelope]`.
 //! `format` in `[plan]` is the format version, 1 if omitted. Plan files are treated as untrusted
@@ -23,21 +23,17 @@ use host::unit::{Size, nanos, parse_duration};
 
 use super::anchors::{Anchor, Anchors};
 use super::expect::ExpectedOutcome;
-use super::losses::{FinalLoss, sampled_survivors};
 use super::timing::{Timing, TimingRanges};
 use super::values::{format_duration_ns, quote_toml_string};
-use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, When, is_host_name};
+use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, is_host_name};
 use crate::branch::Branch;
 use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
 use crate::model::files::{Survivor, SurvivorsByHost};
 use crate::registry::{Params, Registry};
-use crate::trigger::TriggerSource;
 use crate::verdict::FailureClass;
 
 /// The latest format version.
 const PLAN_FORMAT_VERSION: u64 = 3;
-/// The format of a plan that records losses, but has no anchors.
-const FORMAT_WITH_LOSSES: u64 = 2;
 
 /// The tables that record the final power loss.
 const FINAL_SURVIVORS_KEY: &str = "final_survivors";
@@ -55,17 +51,6 @@ impl Plan {
         registry: &Registry,
         nodes: u64,
     ) -> Result<Plan, Vec<Problem>> {
-        Plan::parse_with_anchors(file, text, registry, nodes).map(|(plan, _)| plan)
-    }
-
-    /// Like [`Plan::parse`], with the anchors if the file has any.
-    #[doc(hidden)]
-    pub fn parse_with_anchors(
-        file: &str,
-        text: &str,
-        registry: &Registry,
-        nodes: u64,
-    ) -> Result<(Plan, Option<Anchors>), Vec<Problem>> {
         let doc = TomlDoc::parse(file, text, "")?;
         let mut reader = SettingsReader::new(&doc);
         if let Some((key, why)) = find_fatal_plan_error(&mut reader) {
@@ -84,34 +69,20 @@ impl Plan {
         if doc.count_tables("fired") == 0 {
             reader.declare_key("", "fired");
         }
-        FinalLoss(read_survivors(&mut reader, FINAL_SURVIVORS_KEY)).record_in(&mut plan);
+        plan.final_loss = read_survivors(&mut reader, FINAL_SURVIVORS_KEY);
         reader.declare_key("", FINAL_SURVIVORS_KEY);
         plan.mask = SkippedOps::read_tables(&mut reader);
         plan.expect = read_expect_table(&mut reader);
-        let anchors = Anchors::read(&mut reader, nodes);
+        plan.anchors = Anchors::read(&mut reader, nodes);
         reader.finish();
-        if reader.problems.is_empty() { Ok((plan, anchors)) } else { Err(reader.problems) }
+        if reader.problems.is_empty() { Ok(plan) } else { Err(reader.problems) }
     }
 
     /// Serialises the plan in the format that `Plan::parse` reads. The faults in `drawn` are not
     /// included.
     pub fn to_toml(&self) -> String {
-        self.to_toml_with_anchors(None)
-    }
-
-    /// Like [`Plan::to_toml`], with anchors.
-    #[doc(hidden)]
-    pub fn to_toml_with_anchors(&self, anchors: Option<&Anchors>) -> String {
-        let mut out = String::from("[plan]\n");
-        if anchors.is_some() {
-            let _ = writeln!(out, "format = {PLAN_FORMAT_VERSION}");
-        } else if self
-            .exact
-            .iter()
-            .any(|it| it.is_final_loss() || it.recorded_survivors().is_none())
-        {
-            let _ = writeln!(out, "format = {FORMAT_WITH_LOSSES}");
-        }
+        let anchors = self.anchors.as_ref();
+        let mut out = format!("[plan]\nformat = {PLAN_FORMAT_VERSION}\n");
         if let Some(scenario) = &self.scenario {
             let _ = writeln!(out, "scenario = {}", quote_toml_string(scenario));
         }
@@ -134,12 +105,12 @@ impl Plan {
         if let Some(anchors) = anchors {
             anchors.write_table(&mut out);
         }
-        for (index, fault) in self.exact.iter().enumerate().filter(|(_, it)| !it.is_final_loss()) {
+        for (index, fault) in self.exact.iter().enumerate() {
             fault.write_toml(anchors.and_then(|it| it.by_fault.get(&index)), &mut out);
         }
-        if let Some(FinalLoss(survivors)) = FinalLoss::of_plan(self) {
+        if !self.final_loss.is_empty() {
             out.push('\n');
-            write_survivors(&mut out, FINAL_SURVIVORS_KEY, &survivors);
+            write_survivors(&mut out, FINAL_SURVIVORS_KEY, &self.final_loss);
         }
         out + &self.mask.to_skip_or_keep_toml()
     }
@@ -174,12 +145,12 @@ impl FiredFault {
         let hosts: Vec<String> = self.hosts.iter().map(|h| quote_toml_string(h)).collect();
         let _ = writeln!(out, "hosts = [{}]", hosts.join(", "));
         match &self.when {
-            Some(When::Event { word, on, nth, after }) => {
+            Some(Timing::Triggered { source, on, nth, after }) => {
                 let on = on
                     .as_ref()
                     .map_or(String::new(), |on| format!("on = {}, ", quote_toml_string(on)));
-                let awaited = TriggerSource::from_released(word, &[]).key_in_plan_file();
-                let (key, value) = awaited.unwrap_or_else(|| ("event", word.clone()));
+                let awaited = source.key_in_plan_file();
+                let (key, value) = awaited.unwrap_or_else(|| ("event", source.to_string()));
                 let awaited = format!("{key} = {}", quote_toml_string(&value));
                 let after = format_duration_ns(*after);
                 let _ =
@@ -198,7 +169,7 @@ impl FiredFault {
         if let Some(anchor) = anchor {
             anchor.write_key(out);
         }
-        match self.recorded_survivors() {
+        match &self.survivors {
             Some(survivors) => write_survivors(out, "fired.survivors", survivors),
             None => _ = writeln!(out, "survivors = \"{SAMPLED_KEYWORD}\""),
         }
@@ -373,9 +344,9 @@ fn read_fired_fault(
                 let text = format!("expected `{SAMPLED_KEYWORD}`, or [[fired.survivors]] tables");
                 reader.add_problem(&array, text);
             }
-            sampled_survivors()
+            None
         }
-        _ => read_survivors(reader, &array),
+        _ => Some(read_survivors(reader, &array)),
     };
     reader.declare_key(section, "survivors");
     let at = nanos(head.at);
@@ -432,7 +403,7 @@ fn read_fired_trigger(
     registry: &Registry,
     section: &str,
     nodes: u64,
-) -> Option<When> {
+) -> Option<Timing> {
     if !reader.doc.has_table(&format!("{section}.when")) {
         if reader.read_scalar(section, "when").is_some() {
             let text = "expected { event = .., nth = .., after = .. }; for a fixed time use `at`";
@@ -450,7 +421,7 @@ fn read_fired_trigger(
             if nth.0 == nth.1 && nth.0 != EACH_OCCURRENCE && after.min == after.max =>
         {
             let after = nanos(after.min);
-            Some(Timing::Triggered { source, on, nth: nth.0, after }.to_released())
+            Some(Timing::Triggered { source, on, nth: nth.0, after })
         }
         _ => {
             let text =

@@ -63,32 +63,47 @@ host::settings! {
     pub enum FaultPhase { Boot = "boot", Load = "load" }
 }
 
-/// A `[[fault]]` entry. [`super::FaultSpec`] documents the fields.
+/// A `[[fault]]` entry of a scenario.
 #[derive(Clone, Debug)]
-pub(crate) struct FaultEntry {
+pub struct FaultSpec {
+    /// The name of the fault.
     pub kind: String,
+    /// The parameters as written. `a|b` is a random choice and `low..high` is a range.
     pub params: Params,
+    /// The hosts to target.
     pub on: Selector,
     /// If `on` has alternatives, all of them.
-    pub alternative_targets: Vec<Selector>,
-    pub scope: FaultScope,
+    pub(crate) alternative_targets: Vec<Selector>,
+    pub(crate) scope: FaultScope,
+    /// When the fault fires.
     pub timing: TimingRanges,
+    /// How long the fault lasts. Zero means until the heal phase.
     pub lasts: FaultDurationSpec,
+    /// The probability that a seed includes this fault.
     pub chance: Ratio,
+    /// The inclusive range from which the number of firings is sampled.
     pub times: (u64, u64),
 }
 
-/// A fault whose ranges have been sampled. [`super::PlannedFault`] documents the fields.
+/// A fault whose ranges have been sampled but which has not fired yet.
 #[derive(Clone, Debug)]
-pub(crate) struct DrawnFault {
+pub struct PlannedFault {
+    /// The name of the fault.
     pub kind: String,
+    /// The sampled parameters.
     pub params: Params,
+    /// The hosts to target.
     pub on: Selector,
-    pub exemptions: Exemptions,
+    pub(crate) exemptions: Exemptions,
+    /// The time or event that triggers the fault.
     pub timing: Timing,
+    /// The duration in nanoseconds. Zero means until the heal phase.
     pub lasts: Time,
+    /// The index of the scenario's `[[fault]]` entry and the repetition number. They key the
+    /// fault's random streams.
     pub origin: (u64, u64),
-    pub recurrence: Option<FaultRecurrence>,
+    /// The limit and delay range, if the fault fires at every occurrence of its event.
+    pub(crate) recurrence: Option<FaultRecurrence>,
 }
 
 /// The kinds of hosts that a fault spares even if its target names them.
@@ -98,10 +113,10 @@ pub(crate) struct Exemptions {
     pub third_party: bool,
 }
 
-impl FaultEntry {
+impl FaultSpec {
     /// Reads the `[[fault]]` entry at index `i`. Reports errors to `reader` and returns `None` if
     /// it is invalid.
-    pub fn read(
+    pub(crate) fn read(
         reader: &mut SettingsReader<'_>,
         registry: &Registry,
         i: usize,
@@ -178,7 +193,7 @@ impl FaultEntry {
             }
         }
         let targets = targets.ok()?;
-        Some(FaultEntry {
+        Some(FaultSpec {
             kind: head.kind.0,
             params: given,
             on: targets.first()?.clone(),
@@ -192,12 +207,12 @@ impl FaultEntry {
     }
 
     /// Whether the fault fires in the load phase, and leaves its length as it is.
-    pub fn is_ordinary(&self) -> bool {
+    pub(crate) fn is_ordinary(&self) -> bool {
         self.scope.during == FaultPhase::Load && !self.scope.extends_load
     }
 
     /// Picks one of the alternatives of `on`. Without any, it draws nothing.
-    pub fn sample_target(&self, rng: &mut Rng) -> Selector {
+    pub(crate) fn sample_target(&self, rng: &mut Rng) -> Selector {
         match self.alternative_targets.len() as u64 {
             0 => self.on.clone(),
             count => self.alternative_targets[rng.below(count) as usize].clone(),
@@ -205,7 +220,7 @@ impl FaultEntry {
     }
 
     /// A random choice among names is no wish to hit an exempt host.
-    pub fn exemptions(&self) -> Exemptions {
+    pub(crate) fn exemptions(&self) -> Exemptions {
         let is_random = !self.alternative_targets.is_empty();
         Exemptions {
             // A rollout skips them itself, and reports that.
@@ -215,7 +230,7 @@ impl FaultEntry {
     }
 
     /// Picks one value for each parameter.
-    pub fn sample_params(&self, rng: &mut Rng) -> Params {
+    pub(crate) fn sample_params(&self, rng: &mut Rng) -> Params {
         let sample =
             |(key, text): (&String, &String)| (key.clone(), params::sample_param_value(rng, text));
         self.params.iter().map(sample).collect()
@@ -223,7 +238,13 @@ impl FaultEntry {
 
     /// Samples the faults of this entry and appends them to `out`. `index` is the entry's position
     /// in the scenario.
-    fn draw(&self, streams: &RandomStreams, swarm: &Swarm, index: u64, out: &mut Vec<DrawnFault>) {
+    fn draw(
+        &self,
+        streams: &RandomStreams,
+        swarm: &Swarm,
+        index: u64,
+        out: &mut Vec<PlannedFault>,
+    ) {
         let mut rng = streams.stream("plan", index, 0);
         if swarm.disables_fault(streams, &self.kind) || !rng.chance(self.chance.0) {
             return;
@@ -238,7 +259,7 @@ impl FaultEntry {
         for n in 1..=recurrence.map_or(times, |_| 1) {
             let mut rng = streams.stream("plan", index, n);
             // The order of the fields is the order of the samples.
-            out.push(DrawnFault {
+            out.push(PlannedFault {
                 kind: self.kind.clone(),
                 params: self.sample_params(&mut rng),
                 on: self.sample_target(&mut rng),
@@ -254,10 +275,10 @@ impl FaultEntry {
 
 /// Samples the faults of a seed.
 pub(crate) fn draw_faults(
-    entries: &[FaultEntry],
+    entries: &[FaultSpec],
     swarm: &Swarm,
     streams: &RandomStreams,
-) -> Vec<DrawnFault> {
+) -> Vec<PlannedFault> {
     let mut drawn = Vec::new();
     for (entry, index) in entries.iter().zip(0..) {
         entry.draw(streams, swarm, index, &mut drawn);
@@ -265,10 +286,25 @@ pub(crate) fn draw_faults(
     drawn
 }
 
-impl DrawnFault {
+impl PlannedFault {
+    /// A power loss that no entry of the scenario has.
+    pub fn power_loss(on: Selector, timing: Timing, lasts: Time, origin: (u64, u64)) -> Self {
+        PlannedFault {
+            kind: "power_loss".into(),
+            params: Params::new(),
+            on,
+            exemptions: Exemptions::default(),
+            timing,
+            lasts,
+            origin,
+            recurrence: None,
+        }
+    }
+
     /// Returns the single fault for occurrence `n` of an `nth = "each"` trigger.
-    pub fn at_occurrence(&self, n: u64, delay: Time) -> DrawnFault {
-        let mut fault = DrawnFault { origin: (self.origin.0, n), recurrence: None, ..self.clone() };
+    pub(crate) fn at_occurrence(&self, n: u64, delay: Time) -> PlannedFault {
+        let mut fault =
+            PlannedFault { origin: (self.origin.0, n), recurrence: None, ..self.clone() };
         if let Timing::Triggered { nth, after, .. } = &mut fault.timing {
             *nth = n;
             *after = delay;

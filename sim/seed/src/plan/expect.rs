@@ -15,7 +15,7 @@ pub struct ExpectedOutcome {
     pub sets: Vec<String>,
     /// The checks that were muted.
     pub mute: Vec<String>,
-    /// The number of the task interleaving (`--weave`).
+    /// The number of the task interleaving (`--interleaving`).
     pub weave: u64,
     /// The digest of the run.
     pub digest: String,

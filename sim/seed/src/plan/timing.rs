@@ -21,25 +21,28 @@ use crate::world::EACH_OCCURRENCE;
 const CONDITION_TO_FAULT_DELAY: Duration = Duration::from_millis(1);
 
 /// When a fault fires.
-#[derive(Clone, Debug)]
-pub(crate) enum Timing<Count = u64, Delay = Time> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Timing<Count = u64, Delay = Time> {
     /// This long after the load phase starts.
     At(Delay),
     /// After an occurrence during the load phase.
     Triggered {
+        /// What occurs.
         source: TriggerSource,
         /// The host whose occurrences count, or `None` for any host.
         on: Option<String>,
         /// Which occurrence fires the fault (1 = first), or [`EACH_OCCURRENCE`].
         nth: Count,
+        /// The delay between the occurrence and the fault.
         after: Delay,
     },
 }
 
 /// A timing whose ranges have not been sampled.
-pub(crate) type TimingRanges = Timing<(u64, u64), DurationRange>;
+pub type TimingRanges = Timing<(u64, u64), DurationRange>;
 
 impl<Count, Delay> Timing<Count, Delay> {
+    /// What the fault waits for, unless it has a fixed time.
     pub fn source(&self) -> Option<&TriggerSource> {
         if let Timing::Triggered { source, .. } = self { Some(source) } else { None }
     }

@@ -24,32 +24,31 @@ pub(super) fn build_world(
     if latency_mode == LatencyJitterMode::Calm {
         profile.hardware.remove_jitter();
     }
-    let tolerance = scenario.atlas.clone();
+    let tolerance = scenario.tolerates.clone();
     let mut faults =
         Faults::new(setup.fault_plan.len(), nodes + clients, tolerance, options.plants.clone());
     if options.trace == Trace::Full {
         faults.disk_triggers.start_recording();
     }
-    let details = scenario.details();
     let is_third_party = |host: &usize| setup.service_specs[*host].is_third_party;
     faults.third_party_nodes = (0..setup.service_specs.len()).filter(is_third_party).collect();
-    let mut sources = details.faults.iter().filter_map(|entry| entry.timing.source());
+    let mut sources = scenario.faults.iter().filter_map(|entry| entry.timing.source());
     faults.request_triggers.are_in_scenario =
         sources.any(|it| matches!(it, TriggerSource::Request(_)));
     let mut env = Env::new(profile, streams, nodes, clients, faults);
     env.attachment.clone_from(&setup.attachment);
     env.isolator.clone_from(&setup.isolator);
     env.cancel_flag.clone_from(&setup.cancel_flag);
-    if details.records_sites || !details.keys.top_level.aim.steps.is_empty() {
-        let keeps_timelines = details.records_visits || options.trace == Trace::Full;
+    if scenario.records_sites || !scenario.head.aim.steps.is_empty() {
+        let keeps_timelines = scenario.records_visits || options.trace == Trace::Full;
         env.sites = SiteLog::recording(nodes, env.faults.third_party_nodes, keeps_timelines);
     }
-    env.leader_guess = details.keys.top_level.guess_leader.then(|| LeaderGuess::new(nodes));
-    env.scenario_names = details.names.for_programs(&streams);
+    env.leader_guess = scenario.head.guess_leader.then(|| LeaderGuess::new(nodes));
+    env.scenario_names = scenario.names.for_programs(&streams);
     env.memory_bytes_max = Some(scenario.limits.memory.0);
-    env.disk_model = details.keys.node_keys_of_seed(&streams).crash_model;
+    env.disk_model = scenario.common_node_settings.of_seed(&streams).crash_model;
     for host in env.hosts.node_indices() {
-        let settings = details.names.group_settings(env.hosts[host].name());
+        let settings = scenario.names.group_settings(env.hosts[host].name());
         env.hosts[host].override_settings(settings);
     }
     env.digest.set_recorded_range(options.window.clone());
@@ -59,10 +58,10 @@ pub(super) fn build_world(
         start_tracing(&names, nodes);
         env.scheduler.is_traced = true;
     }
-    let wall_base_ns = details.derived_date.unwrap_or(details.keys.top_level.date).unix_ns();
+    let wall_base_ns = scenario.derived_date.unwrap_or(scenario.head.date).unix_ns();
     let mut world = World {
         computation: setup.cost_traces.clone().map(Computation::charged).unwrap_or_default(),
-        names: HostNames::new(&env, &setup.service_specs, details.has_name_faults),
+        names: HostNames::new(&env, &setup.service_specs, scenario.has_name_faults),
         supervisor: Supervisor::new(&env, &setup.service_specs),
         ..World::new(env, wall_base_ns + if options.other_wall { 86_400_000_000_007 } else { 0 })
     };

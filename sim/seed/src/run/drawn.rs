@@ -17,10 +17,9 @@ pub fn drawn_settings(
     seed: u64,
 ) -> Vec<(String, String)> {
     let streams = RandomStreams::new(seed);
-    let details = scenario.details();
     let mut settings = Vec::from_iter(scenario.drawn_node_settings(&streams));
     settings.extend(scenario.drawn_variables(&streams));
-    if details.keys.check.final_fault_chance != Ratio(1_000_000) {
+    if scenario.check.final_fault_chance != Ratio(1_000_000) {
         let name = match final_fault_of(scenario, seed) {
             FinalFault::PowerLoss => "power_loss",
             FinalFault::Crash => "crash",
@@ -28,12 +27,12 @@ pub fn drawn_settings(
         };
         settings.push(("final_fault".into(), name.into()));
     }
-    let cut_off = sample_cut_off_nodes(scenario, &details, seed);
+    let cut_off = sample_cut_off_nodes(scenario, seed);
     if !cut_off.is_empty() {
         let hosts: Vec<String> = cut_off.iter().map(|node| format!("n{}", node + 1)).collect();
         settings.push(("cut_off".into(), hosts.join(",")));
     }
-    let soak = Duration::from_nanos(soak_ns(&details, seed));
+    let soak = Duration::from_nanos(soak_ns(scenario, seed));
     if !soak.is_zero() && health_check_of(scenario, registry).is_ok_and(|check| check.is_some()) {
         settings.push(("soak".into(), show_duration(soak)));
     }
@@ -42,5 +41,5 @@ pub fn drawn_settings(
 
 /// Whether `seed` has a phase in which a minority is cut off.
 pub fn cuts_off_minority(scenario: &Scenario, seed: u64) -> bool {
-    !sample_cut_off_nodes(scenario, &scenario.details(), seed).is_empty()
+    !sample_cut_off_nodes(scenario, seed).is_empty()
 }

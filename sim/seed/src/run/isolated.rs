@@ -9,7 +9,7 @@ use super::verdict::FinishedRun;
 use crate::Time;
 use crate::engine::EngineConfig;
 use crate::isolation::IsolationRequest;
-use crate::plan::{FaultEntry, FaultPhase, Selector, Timing};
+use crate::plan::{FaultPhase, FaultSpec, Selector, Timing};
 use crate::readiness::ReadinessCondition;
 use crate::registry::{BootFn, NodeFuture};
 use crate::trigger::PRINTED_EVENT;
@@ -21,7 +21,7 @@ const LISTENS_EVENT: &str = "listens";
 /// faults wait until a node with a condition of its own is ready, and the run ends if that takes too long.
 ///
 /// This depends on the scenario's `entries` and not on the seed, so that a plan replays.
-pub(super) fn fault_free_until(config: &EngineConfig, entries: &[FaultEntry]) -> Vec<Time> {
+pub(super) fn fault_free_until(config: &EngineConfig, entries: &[FaultSpec]) -> Vec<Time> {
     let until = |(host, condition): (usize, &Option<ReadinessCondition>)| {
         let is_third_party = config.service_specs.get(host).is_some_and(|it| it.is_third_party);
         let mut in_boot = entries.iter().filter(|entry| entry.scope.during == FaultPhase::Boot);
@@ -34,7 +34,7 @@ pub(super) fn fault_free_until(config: &EngineConfig, entries: &[FaultEntry]) ->
     config.readiness_conditions.iter().enumerate().map(until).collect()
 }
 
-fn may_hit(entry: &FaultEntry, name: &str, is_third_party: bool) -> bool {
+fn may_hit(entry: &FaultSpec, name: &str, is_third_party: bool) -> bool {
     let is_spared = is_third_party && entry.scope.third_party.0 == 0;
     [&entry.on].into_iter().chain(&entry.alternative_targets).any(|target| {
         match (target, &entry.timing) {

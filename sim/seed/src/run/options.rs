@@ -2,9 +2,13 @@
 
 use std::ops::Range;
 
+use host::backend::Attachment;
+
 use crate::Time;
 use crate::branch::Branch;
+use crate::cancellation::Cancellation;
 use crate::history::Trace;
+use crate::observe::{RunObservers, idle_observer};
 use crate::plan::Plan;
 
 /// The options of a single run, in addition to its scenario.
@@ -46,5 +50,38 @@ impl Options {
     /// Returns the default options with the given seed.
     pub fn seed(seed: u64) -> Options {
         Options { seed, ..Options::default() }
+    }
+}
+
+/// How the caller watches or ends a run. Unlike [`Options`], none of this changes its course.
+#[derive(Default)]
+pub struct Hooks<'a> {
+    /// What receives the run's activity.
+    pub observers: RunObservers,
+    /// The value of [`host::Host::attachment`].
+    pub attachment: Option<Attachment>,
+    /// When the run ends with [`RunError::Cancelled`](super::RunError::Cancelled).
+    pub cancellation: Cancellation<'a>,
+}
+
+impl<'a> Hooks<'a> {
+    /// Only observers.
+    pub fn observed(observers: RunObservers) -> Self {
+        Hooks { observers, ..Hooks::default() }
+    }
+
+    /// Makes the outcome have a `breakdown`.
+    pub fn with_breakdown() -> Self {
+        Hooks::observed(RunObservers { observer: Some(idle_observer()), reached_ns: None })
+    }
+
+    /// Adds an attachment.
+    pub fn attach(self, attachment: Attachment) -> Self {
+        Hooks { attachment: Some(attachment), ..self }
+    }
+
+    /// Adds a cancellation.
+    pub fn until(self, cancellation: Cancellation<'a>) -> Self {
+        Hooks { cancellation, ..self }
     }
 }

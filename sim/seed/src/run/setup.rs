@@ -11,10 +11,9 @@ use crate::draw::RandomStreams;
 use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
 use crate::observe::RunObservers;
-use crate::plan::losses::FinalLoss;
-use crate::plan::{DrawnFault, FaultPhase, FaultScope, Plan, Timing, draw_faults};
+use crate::plan::{FaultPhase, FaultScope, Plan, PlannedFault, draw_faults};
 use crate::registry::{PropertyKind, Registry, did_you_mean};
-use crate::scenario::{Details, Scenario, Symptom, check_client_target};
+use crate::scenario::{Scenario, Symptom, check_client_target};
 
 /// In the other seeds, no write comes between the heal and the clients' look at the replicas.
 const CUT_OFF_PPM: u32 = 500_000;
@@ -29,24 +28,24 @@ const RECOVERY_BEFORE_SOAK_NS: Time = 4_000_000_000;
 pub(super) fn plan_faults(
     scenario: &Scenario,
     registry: &Registry,
-    details: &Details,
+
     options: &Options,
     streams: &RandomStreams,
 ) -> Result<(Vec<FaultPlanEntry>, usize), String> {
-    let entries = &details.faults;
+    let entries = &scenario.faults;
     let Some(plan) = &options.plan else {
-        let has_final_fault = draws_final_fault(details, options.seed);
+        let has_final_fault = draws_final_fault(scenario, options.seed);
         let draw = |streams: &RandomStreams| {
             let mut drawn = draw_faults(entries, &scenario.swarm, streams);
             let is_replacement =
-                |it: &DrawnFault| entries[it.origin.0 as usize].scope.replaces_final_fault;
+                |it: &PlannedFault| entries[it.origin.0 as usize].scope.replaces_final_fault;
             drawn.retain(|it| !(has_final_fault && is_replacement(it)));
             drawn
         };
         let mut drawn = draw(streams);
-        drawn.extend(details.keys.top_level.aim.draw(
+        drawn.extend(scenario.head.aim.draw(
             registry,
-            &details.aimable_entries(scenario.cluster.hosts),
+            &scenario.aimable_entries(),
             &scenario.swarm,
             streams,
             drawn.len(),
@@ -57,16 +56,14 @@ pub(super) fn plan_faults(
         }
         return Ok((drawn.into_iter().map(FaultPlanEntry::Sampled).collect(), first_branch_entry));
     };
-    let drawn =
-        plan.drawn.iter().map(|it| FaultPlanEntry::Sampled(DrawnFault::from_released(it, entries)));
-    let exact = plan.exact.iter().filter(|fired| !fired.is_final_loss()).map(|fired| {
-        let timing = fired.when.as_ref().map(|when| Timing::from_released(when, entries));
+    let drawn = plan.drawn.iter().cloned().map(FaultPlanEntry::Sampled);
+    let exact = plan.exact.iter().map(|fired| {
         // No site anchors a fault of the boot phase, but its trigger finds the moment in any build.
-        let is_placed_in_boot = !details.placements.is_empty()
-            && scope_of(details, &fired.kind, fired.origin).during == FaultPhase::Boot;
+        let is_placed_in_boot = !scenario.placements.is_empty()
+            && scope_of(scenario, &fired.kind, fired.origin).during == FaultPhase::Boot;
         let drawn = is_placed_in_boot.then(|| draw_faults(entries, &scenario.swarm, streams));
         let original = drawn.into_iter().flatten().find(|it| it.origin == fired.origin);
-        let timing = original.map(|it| it.timing).or(timing);
+        let timing = original.map(|it| it.timing).or_else(|| fired.when.clone());
         FaultPlanEntry::Replayed(fired.clone(), timing)
     });
     let faults: Vec<_> = drawn.chain(exact).collect();
@@ -76,8 +73,8 @@ pub(super) fn plan_faults(
 
 /// The keys of the entry that a fault comes from. A plan may be older than its scenario, and an aimed
 /// fault has no entry of its own.
-fn scope_of(details: &Details, kind: &str, (index, _): (u64, u64)) -> FaultScope {
-    let entry = details.faults.get(index as usize).filter(|entry| entry.kind == kind);
+fn scope_of(scenario: &Scenario, kind: &str, (index, _): (u64, u64)) -> FaultScope {
+    let entry = scenario.faults.get(index as usize).filter(|entry| entry.kind == kind);
     entry.map(|entry| entry.scope.clone()).unwrap_or_default()
 }
 
@@ -99,11 +96,11 @@ pub(super) fn build_active_checks(
     let named = scenario.checks.iter().map(|c| (c.word.as_str(), c.argument.as_deref(), &*c.text));
     let metric_checks = registry.checks.iter().filter(|c| c.claim == PropertyKind::Measures);
     let all = named.chain(metric_checks.map(|c| (c.word, None, c.word)));
-    let settings = scenario.settings_for_checks();
+    let settings = &scenario.check_settings;
     let watch = |(name, argument, text): (&str, Option<&str>, &str)| {
         let definition = registry.check(name).expect("the check was validated with the scenario");
         let mut check = (definition.make)(argument)?;
-        check.configure(&settings)?;
+        check.configure(settings)?;
         Ok(ActiveCheck::new(
             (text.to_string(), name.to_string()),
             definition.claim,
@@ -116,7 +113,7 @@ pub(super) fn build_active_checks(
 
 pub(super) fn build_run_setup(
     scenario: &Scenario,
-    details: &Details,
+
     registry: &'static Registry,
     boot_node: crate::registry::BootFn,
     faults: &[FaultPlanEntry],
@@ -154,15 +151,15 @@ pub(super) fn build_run_setup(
         registry.node(&scenario.cluster.node.0).expect("the node was validated with the scenario");
     let config = scenario.config_of_seed(&RandomStreams::new(options.seed));
     let watches_jobs = health_check_of(scenario, registry)?.is_some();
-    let soak_ns = if watches_jobs { soak_ns(details, options.seed) } else { 0 };
+    let soak_ns = if watches_jobs { soak_ns(scenario, options.seed) } else { 0 };
     let recovery_ns_min = if soak_ns > 0 { RECOVERY_BEFORE_SOAK_NS } else { 0 };
     Ok(EngineConfig {
-        readiness_conditions: details.names.readiness_conditions(
+        readiness_conditions: scenario.names.readiness_conditions(
             node,
             &config,
             scenario.cluster.hosts,
         ),
-        service_specs: details.names.service_specs(node, &config, scenario.cluster.hosts),
+        service_specs: scenario.names.service_specs(node, &config, scenario.cluster.hosts),
         boot_node,
         boot_fn_for_settings: Box::new(move |changes| node.make_with_overrides(&config, changes)),
         client_workloads: loads,
@@ -171,13 +168,12 @@ pub(super) fn build_run_setup(
         fault_plan,
         fault_scopes: faults
             .iter()
-            .map(|it| scope_of(details, it.kind_and_params().0, it.origin()))
+            .map(|it| scope_of(scenario, it.kind_and_params().0, it.origin()))
             .collect(),
         // A control run may leave out the faults.
-        placements: details.placements.iter().take(faults.len()).cloned().collect(),
+        placements: scenario.placements.iter().take(faults.len()).cloned().collect(),
         boot_phase_ns: nanos(scenario.head.boot),
-        load_phase_ns: load_phase_ns(scenario, details, options.seed)
-            .min(plan.load.unwrap_or(Time::MAX)),
+        load_phase_ns: load_phase_ns(scenario, options.seed).min(plan.load.unwrap_or(Time::MAX)),
         scenario_duration: scenario.head.duration,
         recovery_phase_ns: nanos(scenario.head.recovery).max(recovery_ns_min),
         soak_ns,
@@ -187,15 +183,15 @@ pub(super) fn build_run_setup(
         read_back_check_name: find_check(scenario, registry, |check| check.reads_back())?,
         probes_service: find_check(scenario, registry, |check| check.probes_service())?.is_some(),
         requires_fresh_reads: scenario.checks.iter().any(|check| check.word == "linearizable")
-            || details.keys.check.consistency.0 == "linearizable",
-        cut_off_nodes: sample_cut_off_nodes(scenario, details, options.seed),
+            || scenario.check.consistency.0 == "linearizable",
+        cut_off_nodes: sample_cut_off_nodes(scenario, options.seed),
         is_control_run: false,
         skips_load: false,
         first_start: None,
-        is_timing_probe: details.is_timing_probe,
+        is_timing_probe: scenario.is_timing_probe,
         ends_at_first_write: false,
-        final_fault: sample_final_fault(scenario, details, options.seed),
-        recorded_final_loss: FinalLoss::of_plan(plan).map(|loss| loss.0),
+        final_fault: final_fault_of(scenario, options.seed),
+        recorded_final_loss: Some(plan.final_loss.clone()).filter(|loss| !loss.is_empty()),
         operation_mask: Arc::new(plan.mask.clone()),
         polls_max: scenario.limits.polls,
         memory_bytes_max: scenario.limits.memory.0,
@@ -219,35 +215,26 @@ pub(super) fn health_check_of(
     find_check(scenario, registry, |check| check.watches_health())
 }
 
-/// The final fault of this seed.
-pub fn final_fault_of(scenario: &Scenario, seed: u64) -> FinalFault {
-    sample_final_fault(scenario, &scenario.details(), seed)
-}
-
-fn draws_final_fault(details: &Details, seed: u64) -> bool {
-    let chance = details.keys.check.final_fault_chance;
+fn draws_final_fault(scenario: &Scenario, seed: u64) -> bool {
+    let chance = scenario.check.final_fault_chance;
     RandomStreams::new(seed).stream("final fault", 0, 0).chance(chance.0)
 }
 
-fn sample_final_fault(scenario: &Scenario, details: &Details, seed: u64) -> FinalFault {
-    let fault = details.final_fault.unwrap_or_else(|| scenario.settings_for_checks().final_fault);
-    if draws_final_fault(details, seed) { fault } else { FinalFault::None }
+/// The final fault of this seed.
+pub fn final_fault_of(scenario: &Scenario, seed: u64) -> FinalFault {
+    if draws_final_fault(scenario, seed) { scenario.final_fault } else { FinalFault::None }
 }
 
 /// For how long this seed soaks, if the scenario watches the service's health.
-pub(super) fn soak_ns(details: &Details, seed: u64) -> Time {
+pub(super) fn soak_ns(scenario: &Scenario, seed: u64) -> Time {
     // The number decides, not a draw, so that every storm has exactly one such seed.
-    if seed % SEEDS_PER_SOAK == SOAK_SEED { nanos(details.keys.check.soak) } else { 0 }
+    if seed % SEEDS_PER_SOAK == SOAK_SEED { nanos(scenario.check.soak) } else { 0 }
 }
 
 /// The largest minority, in the seeds in which `check.majority_serves` cuts one off.
-pub(super) fn sample_cut_off_nodes(
-    scenario: &Scenario,
-    details: &Details,
-    seed: u64,
-) -> Vec<usize> {
+pub(super) fn sample_cut_off_nodes(scenario: &Scenario, seed: u64) -> Vec<usize> {
     let mut rng = RandomStreams::new(seed).stream("cut off", 0, 0);
-    if !details.keys.check.majority_serves || !rng.chance(CUT_OFF_PPM) {
+    if !scenario.check.majority_serves || !rng.chance(CUT_OFF_PPM) {
         return Vec::new();
     }
     let nodes = scenario.cluster.hosts;
@@ -256,10 +243,9 @@ pub(super) fn sample_cut_off_nodes(
 
 /// Returns the maximum duration of the load phase for this seed: `duration`, lengthened by
 /// `duration_jitter`.
-fn load_phase_ns(scenario: &Scenario, details: &Details, seed: u64) -> Time {
+fn load_phase_ns(scenario: &Scenario, seed: u64) -> Time {
     let duration_ns = nanos(scenario.head.duration);
-    let max_jitter_ns =
-        duration_ns / 1_000_000 * u64::from(details.keys.top_level.duration_jitter.0);
+    let max_jitter_ns = duration_ns / 1_000_000 * u64::from(scenario.head.duration_jitter.0);
     duration_ns + RandomStreams::new(seed).stream("duration jitter", 0, 0).between(0, max_jitter_ns)
 }
 

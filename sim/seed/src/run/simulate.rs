@@ -17,31 +17,30 @@ use host::backend::Attachment;
 use host::internal::invariants::SelfCheck;
 use madsim::runtime::Runtime;
 
-use super::options::Options;
+use super::options::{Hooks, Options};
 use super::resumable::ResumableObserver;
 use super::setup::{build_active_checks, build_run_setup, health_check_of, plan_faults};
 use super::verdict::{self, FinishedRun};
 use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
-use crate::Time;
 use crate::cancellation::Cancellation;
 use crate::check::FinalFault;
 use crate::costs::VerdictCosts;
 use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
 use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
-use crate::executor;
 use crate::history::{ActiveCheck, ControlResults, History, Trace};
-use crate::internal::{ControlRun, RunError};
+use crate::internal::ControlRun;
 use crate::isolation::{IsolationRequest, Isolator};
 use crate::observe::RunObservers;
-use crate::outcome::{OutcomeWithEvidence, Verdict};
+use crate::outcome::{Outcome, Verdict};
 use crate::panics::{catch_node_panic, install_panic_hook, with_self_check};
 use crate::plan::Plan;
 use crate::registry::{Registry, unknown_name_error};
+use crate::run::RunError;
 use crate::scenario::Scenario;
 use crate::shared::MadsimPlugin;
-use crate::unsupported;
 use crate::world::MadsimFsState;
+use crate::{Time, executor, unsupported};
 
 /// Takes the seed, and calls a part of its run exactly once.
 type ExecutorWrapper = fn(u64, &mut dyn FnMut());
@@ -62,64 +61,50 @@ fn call_wrapped<T>(seed: u64, executor: impl FnOnce() -> T) -> T {
     result.expect("the wrapper calls the executor once")
 }
 
-/// Like [`super::run_with_attachment`], with a typed error.
-pub fn try_run(
+/// Runs a scenario with one seed. A failing run is still `Ok`.
+pub fn run_seed(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,
-    observers: RunObservers,
-    attachment: Option<Attachment>,
-) -> Result<OutcomeWithEvidence, RunError> {
-    try_run_until(scenario, registry, options, observers, attachment, Cancellation::default())
-}
-
-/// Like [`try_run`], but ends with [`RunError::Cancelled`] if `cancellation` says so.
-pub fn try_run_until(
-    scenario: &Arc<Scenario>,
-    registry: &'static Registry,
-    options: &Options,
-    observers: RunObservers,
-    attachment: Option<Attachment>,
-    cancellation: Cancellation<'_>,
-) -> Result<OutcomeWithEvidence, RunError> {
-    let details = scenario.details();
-    let new_costs = || VerdictCosts::new(details.costs.clone(), options.seed);
-    let costs = details.keys.charges_computation().then(new_costs);
+    hooks: Hooks<'_>,
+) -> Result<Outcome, RunError> {
+    let Hooks { observers, attachment, cancellation } = hooks;
+    let new_costs = || VerdictCosts::new(scenario.costs.clone(), options.seed);
+    let costs = scenario.charges_computation().then(new_costs);
     let runner = Runner { scenario, registry, cancellation, costs };
     let run = reach_verdict(&runner, options, observers, attachment)?;
     if let Some(costs) = runner.costs {
-        costs.finish(&run.outcome.digest);
+        costs.finish(&run.digest);
     }
     Ok(run)
 }
 
-/// Runs the seed, and again without faults if its clients seem to have been set up wrongly.
+/// Runs the seed, and again without faults if no client succeeded. That tells a mistake in the setup,
+/// which is `vacuous`, from a system that the faults broke.
 fn reach_verdict(
     runner: &Runner<'_>,
     options: &Options,
     mut observers: RunObservers,
     attachment: Option<Attachment>,
-) -> Result<OutcomeWithEvidence, RunError> {
+) -> Result<Outcome, RunError> {
     let is_setup = |mistake: &mut TestMistake| mistake.kind == TestMistakeKind::Setup;
     observers.observer = observers.observer.map(ResumableObserver::wrap);
     let attach = |config| EngineConfig { observers, attachment, ..config };
     let mut run = run_once(runner, options, attach)?;
-    if run.has_starved_workload && run.outcome.verdict == Verdict::Pass && run.outcome.min_acks > 0
-    {
+    if run.has_starved_workload && run.verdict == Verdict::Pass && run.min_acks > 0 {
         // Faults excuse a workload only if it can succeed without them.
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         let reasons = run_once(runner, &fault_free, |config| config)?.untested_workloads;
         if !reasons.is_empty() {
-            run.outcome.verdict = Verdict::Vacuous;
-            run.outcome.undecided.extend(reasons.iter().cloned());
+            run.verdict = Verdict::Vacuous;
+            run.undecided.extend(reasons.iter().cloned());
             run.evidence.vacuity_reasons.extend(reasons);
         }
     }
     let ends_at_first_write = !run.has_failed_setup;
-    let is_tested_by_new_clients = run.served_count >= run.outcome.min_acks.max(1);
-    let OutcomeWithEvidence { outcome, evidence, .. } = &mut run;
-    let Some(mut mistake) = evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
-    if outcome.fired.iter().any(|fault| !fault.hosts.is_empty()) {
+    let is_tested_by_new_clients = run.served_count >= run.min_acks.max(1);
+    let Some(mut mistake) = run.evidence.test_mistake.take_if(is_setup) else { return Ok(run) };
+    if run.fired.iter().any(|fault| !fault.hosts.is_empty()) {
         let fault_free = Options { plan: Some(Plan::default()), branch: None, ..options.clone() };
         // One acknowledged write refutes that no client succeeds.
         let shorten = |config| EngineConfig { ends_at_first_write, ..config };
@@ -127,30 +112,30 @@ fn reach_verdict(
         let Some(confirmed) = fault_free.evidence.test_mistake.take_if(is_setup) else {
             // A slow restart may take all of the load. What the new clients wrote is checked too.
             if is_tested_by_new_clients
-                && outcome.verdict == Verdict::Vacuous
-                && outcome.undecided.is_empty()
-                && outcome.shown.is_empty()
+                && run.verdict == Verdict::Vacuous
+                && run.undecided.is_empty()
+                && run.shown.is_empty()
             {
-                outcome.verdict = Verdict::Pass;
+                run.verdict = Verdict::Pass;
             } else {
-                outcome.undecided.push("no client succeeded under this seed's faults".to_string());
+                run.undecided.push("no client succeeded under this seed's faults".to_string());
             }
             return Ok(run);
         };
         mistake = confirmed;
     }
-    outcome.verdict = Verdict::Vacuous;
-    outcome.class = None;
-    outcome.violations.clear();
+    run.verdict = Verdict::Vacuous;
+    run.class = None;
+    run.violations.clear();
     // An unsupported syscall stays among the reasons: it may be the cause.
-    outcome.undecided.retain(|why| !evidence.vacuity_reasons.contains(why));
-    outcome.undecided.insert(0, mistake.text.clone());
-    evidence.violation_operations.clear();
-    evidence.violation_kind = None;
-    evidence.death = None;
-    evidence.first_failure = None;
-    evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
-    evidence.test_mistake = Some(mistake);
+    run.undecided.retain(|why| !run.evidence.vacuity_reasons.contains(why));
+    run.undecided.insert(0, mistake.text.clone());
+    run.evidence.violation_operations.clear();
+    run.evidence.violation_kind = None;
+    run.evidence.death = None;
+    run.evidence.first_failure = None;
+    run.evidence.notes.retain(|note| !matches!(note.kind, NoteKind::Blocked | NoteKind::Warning));
+    run.evidence.test_mistake = Some(mistake);
     Ok(run)
 }
 
@@ -167,7 +152,7 @@ fn run_once(
     runner: &Runner<'_>,
     options: &Options,
     configure: impl FnOnce(EngineConfig) -> EngineConfig + Clone,
-) -> Result<OutcomeWithEvidence, RunError> {
+) -> Result<Outcome, RunError> {
     let registry = runner.registry;
     let costs = runner.costs.clone();
     simulate(runner, options, configure, move |scenario, options, run| {
@@ -202,7 +187,8 @@ fn run_control(runner: &Runner<'_>, options: &Options, control: ControlRun) -> C
     };
     if !has_faults {
         let plan = variant.plan.take().unwrap_or_default();
-        variant.plan = Some(Plan { drawn: Vec::new(), exact: Vec::new(), branch: None, ..plan });
+        variant.plan =
+            Some(Plan { mask: plan.mask, sky: plan.sky, load: plan.load, ..Plan::default() });
         variant.branch = None;
     }
     let configure = |mut config: EngineConfig| {
@@ -308,10 +294,8 @@ fn run_attempt<T: Send + 'static>(
     }
     let streams = RandomStreams::new(options.seed);
     let boot = scenario.node_boot_fn(registry, &streams)?;
-    let details = scenario.details();
     let plan = options.plan.clone().unwrap_or_default();
-    let (faults, first_branch_entry) =
-        plan_faults(scenario, registry, &details, options, &streams)?;
+    let (faults, first_branch_entry) = plan_faults(scenario, registry, options, &streams)?;
     for bug in &options.plants {
         let node = registry
             .node(&scenario.cluster.node.0)
@@ -322,12 +306,12 @@ fn run_attempt<T: Send + 'static>(
         }
     }
     let active_checks = build_active_checks(scenario, registry, &options.mute)?;
-    let setup = build_run_setup(scenario, &details, registry, boot, &faults, &plan, options)?;
+    let setup = build_run_setup(scenario, registry, boot, &faults, &plan, options)?;
     let (requests, isolation_requests) = mpsc::channel();
     let ends_requests = EndsRequests(requests.clone());
     let isolator = Some(Isolator {
         requests,
-        fault_free_until: isolated::fault_free_until(&setup, &details.faults),
+        fault_free_until: isolated::fault_free_until(&setup, &scenario.faults),
     });
     let cancel_flag = cancellation.flag.clone();
     let costs = costs.clone();

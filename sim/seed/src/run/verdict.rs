@@ -8,19 +8,18 @@ use host::Wall;
 use host::internal::certificates::{certificate_hint, rejects_certificate};
 
 use super::bounds::{Measured, check_bounds};
-use super::fault_effects::MISSED_CLOCK_FAULT;
+use super::fault_effects::{self, MISSED_CLOCK_FAULT};
 use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
-use super::{fault_effects, first_failure, third_party, upgrade};
+use super::{first_failure, third_party, upgrade};
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
 use crate::critical_path::stop_tracing;
 use crate::engine::{EngineReport, FaultPlanEntry};
 use crate::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
 use crate::history::{ControlResults, History};
 use crate::internal::ControlRun;
-use crate::outcome::{FailureClass, Outcome, OutcomeWithEvidence, SymptomResult, Verdict};
-use crate::plan::losses::FinalLoss;
-use crate::plan::{DrawnFault, Plan, Selector};
+use crate::outcome::{FailureClass, Outcome, SymptomResult, Verdict};
+use crate::plan::{Plan, Selector};
 use crate::profile::fitted_range::Extrapolation;
 use crate::registry::Registry;
 use crate::scenario::{Scenario, Symptom};
@@ -46,7 +45,7 @@ pub(super) fn build_outcome(
     options: &Options,
     FinishedRun { plan, faults, mut world, mut history, report, canary }: FinishedRun,
     run_control: impl FnMut(ControlRun) -> ControlResults,
-) -> Result<OutcomeWithEvidence, String> {
+) -> Result<Outcome, String> {
     let virtual_ns = world.now();
     let branched = options.branch.is_some() && options.plan.is_none();
     let PhaseTimes { load_began, load_ended, healed, .. } = world.run_status.phase_times();
@@ -68,7 +67,7 @@ pub(super) fn build_outcome(
             at_ns: load_began_at + load_ns,
             has_full_workload: plan.runs_full_workload(),
         };
-        check_bounds(&scenario.details().keys.bounds, &measured, &mut history, &mut evidence)?;
+        check_bounds(&scenario.bounds, &measured, &mut history, &mut evidence)?;
     }
     // With several failures the lowest exit code wins, and safety has the lowest.
     let class = if history.first_unexpected_violation.is_some() {
@@ -112,7 +111,7 @@ pub(super) fn build_outcome(
     let extrapolations = find_extrapolations(scenario, &world, &metrics);
     let warning = |it: &Extrapolation| RunNote::new(NoteKind::Warning, 0, "", it.to_string());
     evidence.notes.extend(extrapolations.iter().map(warning));
-    let min_acks = plan.min_acks(scenario.min_acks);
+    let min_acks = plan.min_acks(scenario.check.min_acks);
     let inconclusive =
         inconclusive_verdict(&evidence, (history.acked_op_count, min_acks), &mut undecided);
     let verdict = match (class, inconclusive) {
@@ -132,7 +131,7 @@ pub(super) fn build_outcome(
     let patterns = fault_effects::tally_patterns(&faults, &report);
     let sometimes = sometimes.chain(declared).chain(patterns).collect();
     let polls = world.env.stats.totals().polls;
-    let outcome = Outcome {
+    Ok(Outcome {
         scenario: scenario.name.clone(),
         seed: options.seed,
         verdict,
@@ -150,15 +149,10 @@ pub(super) fn build_outcome(
         sometimes,
         faults: fault_effects::tally_faults(&faults, &report, &world),
         idle: fault_effects::ineffective_faults(&faults, branched, (&world, &history, &report)),
-        watched: history.failable_check_count()
-            + u64::from(!scenario.details().keys.bounds.is_empty()),
+        watched: history.failable_check_count() + u64::from(!scenario.bounds.is_empty()),
         excused: history.excused_cases(),
         shown,
-        drawn: faults
-            .iter()
-            .filter_map(FaultPlanEntry::as_sampled)
-            .map(DrawnFault::to_released)
-            .collect(),
+        drawn: faults.iter().filter_map(FaultPlanEntry::as_sampled).cloned().collect(),
         fired: report.fired_faults.into_iter().map(|(_, fired)| fired).collect(),
         violations,
         asked: history.invoked_op_ids,
@@ -169,9 +163,6 @@ pub(super) fn build_outcome(
         reached_at: history.sometimes_reached_at,
         entries: world.env.digest.take_entries(),
         sight: report.world_snapshot,
-    };
-    Ok(OutcomeWithEvidence {
-        outcome,
         evidence,
         activity: history.idle_meter.finish(healed.unwrap_or(virtual_ns)),
         sites: world.env.sites.take_reached(),
@@ -185,7 +176,7 @@ pub(super) fn build_outcome(
         untested_workloads: report.untested_reasons.clone(),
         served_count: history.served_count,
         service_times: report.service_times,
-        final_loss: FinalLoss(report.final_loss),
+        final_loss: report.final_loss,
         series: Arc::new(std::mem::take(&mut world.env.series)),
         breakdown,
         extrapolations,
@@ -274,14 +265,14 @@ fn collect_evidence(
         && evidence.unexercised_checks.len() as u64 == watched
         && !has_compared
         && !is_optional
-        && scenario.details().keys.bounds.is_empty()
+        && scenario.bounds.is_empty()
     {
         let checks = evidence.unexercised_checks.join(", ");
         evidence.vacuity_reasons.push(format!("none of the checks compared anything: {checks}"));
     }
     // A run that was stopped early or whose workload was shrunk is not expected to cover
     // everything. Neither is a scenario with `min_acks = 0`.
-    let expects_coverage = plan.runs_full_workload() && scenario.min_acks > 0;
+    let expects_coverage = plan.runs_full_workload() && scenario.check.min_acks > 0;
     if !expects_coverage || !report.completed_all_phases {
         evidence.vacuity_reasons.clear();
     }
@@ -346,7 +337,7 @@ fn evaluate_symptoms(
                     }
                     // Some metrics need an acknowledged write. Without one, either the run is
                     // vacuous anyway or the plan skipped the write.
-                    None if history.acked_op_count < scenario.min_acks
+                    None if history.acked_op_count < scenario.check.min_acks
                         || !plan.runs_full_workload() =>
                     {
                         ("not measured".to_string(), false)

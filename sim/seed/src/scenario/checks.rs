@@ -8,11 +8,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use host::settings::Setting;
 use host::unit::{parse_duration, show_duration};
 
-use super::TopLevelKeys;
-use super::settings::OptionalKeys;
-use crate::check::CheckSettings;
+use super::bounds::{Bound, read_bounds};
+use super::tables::FinalFaultSetting;
+use super::{CheckTable, TopLevelKeys};
+use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
 use crate::doc::{EffectiveSetting, SettingsReader};
 use crate::registry::{PropertyKind, Registry, unknown_name_error};
 
@@ -32,12 +34,12 @@ pub(super) fn read_checks(
     r: &mut SettingsReader<'_>,
     registry: &Registry,
     node: &str,
-    keys: &mut OptionalKeys,
+    keys: &CheckTable,
     head: &TopLevelKeys,
-) -> Vec<CheckUse> {
+) -> (Vec<CheckUse>, CheckSettings, Vec<Bound>) {
     let defaults = default_checks(r, registry, node);
-    keys.has_default_checks = defaults.contains_key(PropertyKind::Always.word());
-    let settings = keys.check_settings(head);
+    let has_default_checks = defaults.contains_key(PropertyKind::Always.word());
+    let settings = check_settings(r, keys, head, has_default_checks);
     let mut checks = read_check_lists(r, registry, node, defaults);
     if let Some(level) = &settings.consistency {
         checks.retain(|check| check.word != "linearizable" && check.word != "consistent");
@@ -58,14 +60,50 @@ pub(super) fn read_checks(
         Some(false) => checks.retain(|check| check.word != "service_recovers"),
         None => {}
     }
-    if keys.check.service_healthy {
+    if keys.service_healthy {
         add_check(r, registry, &mut checks, "check.service_healthy", "service_healthy");
-    } else if keys.sets_service_healthy {
+    } else if r.doc.get("check.service_healthy").is_some() {
         checks.retain(|check| check.word != "service_healthy");
     }
-    keys.bounds = super::bounds::read_bounds(r);
+    let bounds = read_bounds(r);
     validate_check_settings(r, registry, &checks, &settings);
-    checks
+    (checks, settings, bounds)
+}
+
+fn check_settings(
+    r: &SettingsReader<'_>,
+    keys: &CheckTable,
+    head: &TopLevelKeys,
+    has_default_checks: bool,
+) -> CheckSettings {
+    let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
+    CheckSettings {
+        model_name: non_empty(keys.model.0.clone()),
+        consistency: non_empty(keys.consistency.0.clone()),
+        final_fault: match keys.final_fault {
+            FinalFaultSetting::PowerLoss => FinalFault::PowerLoss,
+            FinalFaultSetting::Crash => FinalFault::Crash,
+            FinalFaultSetting::Nothing => FinalFault::None,
+        },
+        never_printed: non_empty(keys.never_printed.show()),
+        final_command: non_empty(keys.final_command.0.clone()),
+        service_recovers: r.doc.get("check.service_recovers").map(|_| keys.service_recovers),
+        maintenance_when: non_empty(keys.maintenance_when.show()),
+        error_share_ppm: keys.error_share.0,
+        settle: head.settle,
+        allows_stale_reads: keys.allow_stale_reads,
+        uses_default_checks: has_default_checks && keys.consistency.0.is_empty(),
+        steady_state: steady_state(keys.steady_from, head),
+    }
+}
+
+fn steady_state(from: Duration, head: &TopLevelKeys) -> Option<SteadyPeriod> {
+    if !from.is_zero() {
+        let length = head.duration.saturating_sub(from);
+        return Some(SteadyPeriod { is_under_faults: true, delay: from, length });
+    }
+    let half = head.recovery / 2;
+    (!half.is_zero()).then_some(SteadyPeriod { is_under_faults: false, delay: half, length: half })
 }
 
 /// Raises the default `settle` to the deadline of `leader_within`, so that the run does not end

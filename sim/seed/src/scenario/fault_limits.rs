@@ -4,12 +4,10 @@
 //! check never reports an unavoidable data loss. Limits on a single fault are in its `[[fault]]`
 //! entry.
 
-use std::borrow::Cow;
-
 use host::settings::Text;
 use host::unit::{Ratio, parse_duration_range};
 
-use crate::doc::{SettingsReader, TomlDoc};
+use crate::doc::SettingsReader;
 use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::Swarm;
 use crate::registry::did_you_mean;
@@ -31,32 +29,6 @@ host::settings! {
         /// How many hosts may lose durable data undetectably. Plain Raft tolerates none.
         forgets: u64 = "0", "0..64";
     }
-}
-
-/// The former name of `[tolerates]`, which is still accepted.
-const LEGACY_TOLERATES_TABLE: &str = "atlas";
-
-/// Translates a key under the legacy table `atlas` to its name under `tolerates`. Other keys are
-/// returned unchanged.
-pub fn translate_legacy_key(key: &str) -> String {
-    let rest = key.strip_prefix(LEGACY_TOLERATES_TABLE).filter(|rest| rest.starts_with('.'));
-    rest.map_or_else(|| key.to_string(), |rest| format!("tolerates{rest}"))
-}
-
-/// Returns the document with legacy keys renamed to their current names.
-pub(super) fn with_canonical_keys(doc: &TomlDoc) -> Cow<'_, TomlDoc> {
-    if !doc.has_table(LEGACY_TOLERATES_TABLE) {
-        return Cow::Borrowed(doc);
-    }
-    let mut new = doc.clone();
-    new.remove(LEGACY_TOLERATES_TABLE);
-    for key in doc.keys().filter(|key| translate_legacy_key(key) != **key) {
-        new.set_if_absent(
-            &translate_legacy_key(key),
-            doc.get(key).expect("the key comes from this document").clone(),
-        );
-    }
-    Cow::Owned(new)
 }
 
 impl ToleratesTable {

@@ -8,7 +8,7 @@ use super::Cluster;
 use crate::doc::SettingsReader;
 use crate::fault::NodeSettingOverrides;
 use crate::fault::properties::Facility;
-use crate::plan::{FaultEntry, Selector, Swarm, Timing, client_index};
+use crate::plan::{FaultSpec, Selector, Swarm, Timing, client_index};
 use crate::registry::{Params, Registry, simulator_event_names};
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
@@ -21,11 +21,11 @@ pub(super) fn read_faults(
     cluster: &Cluster,
     config: &Params,
     swarm: &Swarm,
-) -> Vec<FaultEntry> {
+) -> Vec<FaultSpec> {
     let node = registry.node(&cluster.node.0).filter(|_| r.problems.is_empty());
     let count = r.declare_and_count_tables("fault");
     let read = |i| {
-        let mut entry = FaultEntry::read(r, registry, i, cluster.hosts, swarm)?;
+        let mut entry = FaultSpec::read(r, registry, i, cluster.hosts, swarm)?;
         // A node may have had an event of this name before disks did.
         if let Timing::Triggered { source, .. } = &mut entry.timing
             && let TriggerSource::Disk(event @ DiskEvent::Syncing) = *source
@@ -87,10 +87,10 @@ fn why_never_recorded(
 /// Rejects a trigger that waits for a guess which the run does not make.
 pub(super) fn validate_guess_triggers(
     r: &mut SettingsReader<'_>,
-    entries: &[FaultEntry],
+    entries: &[FaultSpec],
     guesses_leader: bool,
 ) {
-    let awaits_guess = |entry: &FaultEntry| {
+    let awaits_guess = |entry: &FaultSpec| {
         let event = entry.timing.source().and_then(TriggerSource::required_event);
         event.is_some_and(|event| GuessEvent::WORDS.contains(&event))
     };
@@ -104,14 +104,14 @@ pub(super) fn validate_guess_triggers(
     }
 }
 
-pub(super) fn has_name_faults(registry: &Registry, entries: &[FaultEntry]) -> bool {
+pub(super) fn has_name_faults(registry: &Registry, entries: &[FaultSpec]) -> bool {
     entries.iter().any(|it| registry.fault_properties(&it.kind).acts_on == Some(Facility::Names))
 }
 
 /// Checks the clients that faults and their triggers name.
 pub(super) fn validate_client_targets(
     r: &mut SettingsReader<'_>,
-    entries: &[FaultEntry],
+    entries: &[FaultSpec],
     workloads: &[Arc<dyn Workload>],
 ) {
     // An invalid entry is missing from its list, which shifts the others.

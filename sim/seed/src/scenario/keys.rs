@@ -7,7 +7,7 @@
 use host::settings::{SettingField, Settings};
 
 use super::fault_limits::{SwarmTable, ToleratesTable};
-use super::settings::{OptionalCheckKeys, OptionalCiKeys, OptionalNodeKeys, OptionalTopLevelKeys};
+use super::settings::OptionalNodeKeys;
 use super::{CheckTable, CiBudget, Cluster, Limits, PublishedIncident, ShowsSection, TopLevelKeys};
 use crate::plan::{FaultHead, FaultScope};
 use crate::trigger::{SOURCE_KEYS, field};
@@ -18,7 +18,7 @@ pub type TableSchema = (&'static str, Vec<SettingField>);
 /// Returns all tables of a scenario. The one with an empty name holds the top-level keys.
 pub fn table_schemas() -> Vec<TableSchema> {
     let tables: [(&str, Vec<SettingField>, KeyDocs); _] = [
-        ("", [TopLevelKeys::fields(), OptionalTopLevelKeys::fields()].concat(), TOP_LEVEL_KEY_DOCS),
+        ("", TopLevelKeys::fields(), TOP_LEVEL_KEY_DOCS),
         ("cluster", Cluster::fields(), CLUSTER_KEY_DOCS),
         ("cluster.config", OptionalNodeKeys::fields(), &[]),
         ("workload", Vec::new(), WORKLOAD_KEY_DOCS),
@@ -26,11 +26,11 @@ pub fn table_schemas() -> Vec<TableSchema> {
         ("tolerates", ToleratesTable::fields(), &[]),
         ("fault", [FaultHead::fields(), FaultScope::fields()].concat(), FAULT_KEY_DOCS),
         ("when", SOURCE_KEYS.iter().map(|key| key.field.clone()).collect(), WHEN_KEY_DOCS),
-        ("check", [CheckTable::fields(), OptionalCheckKeys::fields()].concat(), CHECK_KEY_DOCS),
+        ("check", CheckTable::fields(), CHECK_KEY_DOCS),
         ("shows", ShowsSection::fields(), SHOWS_TABLE_KEY_DOCS),
         ("incident", PublishedIncident::fields(), &[]),
         ("measure", Vec::new(), MEASURE_KEY_DOCS),
-        ("ci", [CiBudget::fields(), OptionalCiKeys::fields()].concat(), &[]),
+        ("ci", CiBudget::fields(), &[]),
         ("limits", Limits::fields(), &[]),
         ("claim", Vec::new(), CLAIM_KEY_DOCS),
         ("tune", Vec::new(), TUNE_KEY_DOCS),

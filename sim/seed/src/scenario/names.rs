@@ -181,21 +181,6 @@ fn read_group_hosts(
 }
 
 impl Names {
-    /// Sets a variable or a key of a group by its full name, as `show` prints it. Other keys are
-    /// ignored.
-    pub(super) fn set(&mut self, key: &str, value: &str) {
-        let Some((table, name)) = key.rsplit_once('.') else { return };
-        if table == VARIABLES_TABLE {
-            self.variables.insert(name.into(), value.split(" | ").map(String::from).collect());
-        } else if let Some((GROUPS_TABLE, group)) = table.rsplit_once('.') {
-            let group = self.groups.entry(group.into()).or_default();
-            match name {
-                HOSTS_KEY => group.hosts = value.split(',').map(|it| it.trim().into()).collect(),
-                _ => _ = group.settings.insert(name.into(), value.into()),
-            }
-        }
-    }
-
     /// This seed's value of each variable that has several.
     pub fn drawn_variables(
         &self,

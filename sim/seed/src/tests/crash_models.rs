@@ -6,7 +6,7 @@ use std::time::Duration;
 use host::{Host, IoClass, OpenMode};
 
 use super::{NodeReports, idle_scenario_text, parse_scenario, registry_with_node, with_world};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 
 const CLASS: IoClass = IoClass("test");
 
@@ -52,7 +52,9 @@ where
     let registry = leak(registry_with_node(node));
     let text = idle_scenario_text("40s", 1) + table;
     let scenario = parse_scenario(registry, &text);
-    (0..150).for_each(|seed| drop(run(&scenario, registry, &Options::seed(seed)).unwrap()));
+    (0..150).for_each(|seed| {
+        drop(run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap())
+    });
     std::mem::take(&mut *states.lock().unwrap()).into_iter().collect()
 }
 

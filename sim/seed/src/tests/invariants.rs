@@ -11,7 +11,7 @@ use super::{
     idle_scenario_text, parse_scenario, registry_with_node, run_and_collect_reports, with_world,
 };
 use crate::outcome::{Outcome, Verdict};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 use crate::world::Faults;
 
 const CLASS: IoClass = IoClass("test");
@@ -81,7 +81,8 @@ fn run_with(injected_bug: Option<&'static str>) -> std::result::Result<Outcome, 
     let registry = leak(registry_with_node(node));
     let scenario = parse_scenario(registry, &idle_scenario_text("5s", 2));
     SelfCheck { is_thorough: false, injected_bug }
-        .apply(|| run(&scenario, registry, &Options::seed(1)))
+        .apply(|| run_seed(&scenario, registry, &Options::seed(1), Hooks::default()))
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -115,7 +116,9 @@ fn a_model_bug_is_reported_even_if_the_node_fails_first() {
     let registry = leak(registry_with_node(node));
     let scenario = parse_scenario(registry, &idle_scenario_text("5s", 1));
     let error = SelfCheck { is_thorough: false, injected_bug: Some("unlink_keeps_dirty_pages") }
-        .apply(|| run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict))
+        .apply(|| {
+            run_seed(&scenario, registry, &Options::seed(1), Hooks::default()).map(|it| it.verdict)
+        })
         .unwrap_err();
     assert!(error.contains("but the cache counts"), "{error}");
 }
@@ -129,7 +132,9 @@ fn a_node_cannot_hide_a_violation() {
     };
     let registry = leak(registry_with_node(node));
     let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
-    let error = run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict).unwrap_err();
+    let error = run_seed(&scenario, registry, &Options::seed(1), Hooks::default())
+        .map(|it| it.verdict)
+        .unwrap_err();
     assert!(error.contains("the model is wrong") && error.contains("a bug in Wavetank"), "{error}");
 }
 
@@ -160,6 +165,8 @@ fn a_panic_in_the_disk_model_is_not_the_nodes() {
     };
     let registry = leak(registry_with_node(node));
     let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
-    let error = run(&scenario, registry, &Options::seed(1)).map(|it| it.verdict).unwrap_err();
+    let error = run_seed(&scenario, registry, &Options::seed(1), Hooks::default())
+        .map(|it| it.verdict)
+        .unwrap_err();
     assert!(error.contains("a bug in Wavetank"), "{error}");
 }

@@ -13,7 +13,7 @@ use super::{
     run_and_collect_reports, run_scenario_text, with_world,
 };
 use crate::outcome::{FailureClass, Outcome};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -27,7 +27,13 @@ where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
     let registry = leak(registry_with_node(move |host, _| node(host)));
-    run(&parse_scenario(registry, &idle_scenario_text("2s", 2)), registry, &Options::seed(1))
+    run_seed(
+        &parse_scenario(registry, &idle_scenario_text("2s", 2)),
+        registry,
+        &Options::seed(1),
+        Hooks::default(),
+    )
+    .map_err(|error| error.to_string())
 }
 
 /// Reports every 10 ms from a madsim task.
@@ -250,11 +256,13 @@ fn unsupported_apis_end_the_run_with_an_error_that_names_them() {
                 call_unsupported_api(host, api).await
             }
         }));
-        let error = run(
+        let error = run_seed(
             &parse_scenario(registry, &idle_scenario_text("2s", 2)),
             registry,
             &Options::seed(1),
+            Hooks::default(),
         )
+        .map_err(|error| error.to_string())
         .err();
         let error = error.unwrap_or_else(|| panic!("{api} did not cause an error"));
         assert!(error.contains(api) && error.contains("not supported"), "{api}: {error}");

@@ -18,9 +18,9 @@ use crate::Time;
 use crate::evidence::NoteKind;
 use crate::fault::{Fault, FaultControl};
 use crate::observe::{ObservedActivity, Observer, RunObservers};
-use crate::outcome::{OutcomeWithEvidence, Verdict};
+use crate::outcome::{Outcome, Verdict};
 use crate::registry::{NoParams, Registry, define_fault, define_workload};
-use crate::run::{Options, leak, run_with_evidence};
+use crate::run::{Hooks, Options, leak, run_seed};
 use crate::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 const MS: Duration = Duration::from_millis(1);
@@ -64,10 +64,10 @@ fn with_faults(registry: Registry) -> Registry {
     Registry { faults, ..registry }
 }
 
-fn run_text(registry: Registry, text: &str, observers: RunObservers) -> OutcomeWithEvidence {
+fn run_text(registry: Registry, text: &str, observers: RunObservers) -> Outcome {
     let registry = leak(registry);
     let scenario = parse_scenario(registry, text);
-    run_with_evidence(&scenario, registry, &Options::seed(1), observers).unwrap()
+    run_seed(&scenario, registry, &Options::seed(1), Hooks::observed(observers)).unwrap()
 }
 
 /// Runs `node` on two hosts, in a host task or a madsim task. The fault lasts from 500 to 1,000 ms
@@ -76,7 +76,7 @@ fn run_with_fault<T, F>(
     kind: &str,
     is_spawned: bool,
     node: fn(Host, NodeReports<T>) -> F,
-) -> (OutcomeWithEvidence, Vec<T>)
+) -> (Outcome, Vec<T>)
 where
     T: Send + 'static,
     F: Future<Output = io::Result<()>> + Send + 'static,
@@ -101,8 +101,8 @@ fn now() -> Time {
 }
 
 /// Whether any of `times` is before, during and after the run's fault.
-fn activity_around_fault(run: &OutcomeWithEvidence, times: &[Time]) -> [bool; 3] {
-    let fault = &run.outcome.fired[0];
+fn activity_around_fault(run: &Outcome, times: &[Time]) -> [bool; 3] {
+    let fault = &run.fired[0];
     let end = fault.at + fault.lasts;
     // Messages in flight still arrive.
     [0..fault.at, fault.at + 10_000_000..end, end..Time::MAX]
@@ -110,8 +110,8 @@ fn activity_around_fault(run: &OutcomeWithEvidence, times: &[Time]) -> [bool; 3]
 }
 
 /// How often the run's fault fired, and whether it had an effect.
-fn fault_tally(run: &OutcomeWithEvidence) -> (u64, bool) {
-    (run.outcome.faults[0].fired, run.outcome.faults[0].effects > 0)
+fn fault_tally(run: &Outcome) -> (u64, bool) {
+    (run.faults[0].fired, run.faults[0].effects > 0)
 }
 
 /// Exchanges datagrams with the other host, and reports their sources and arrival times.
@@ -168,7 +168,7 @@ fn stream_stops_during_a_mapped_fault_and_resumes() {
     for kind in ["cut", "pause", "crash", "power_loss"] {
         for is_spawned in [false, true] {
             let (run, echoes) = run_with_fault(kind, is_spawned, echo);
-            assert_eq!(run.outcome.verdict, Verdict::Pass, "{kind}: {:?}", run.outcome.violations);
+            assert_eq!(run.verdict, Verdict::Pass, "{kind}: {:?}", run.violations);
             assert_eq!(activity_around_fault(&run, &echoes), [true, false, true], "{kind}");
             assert_eq!(fault_tally(&run), (1, true), "{kind}");
         }
@@ -179,7 +179,7 @@ fn stream_stops_during_a_mapped_fault_and_resumes() {
 fn rerun_has_the_same_traffic_and_digest() {
     let [first, second] = [(); 2].map(|()| {
         let (run, echoes) = run_with_fault("crash", true, echo);
-        (run.outcome.digest, run.outcome.canary, echoes)
+        (run.digest, run.canary, echoes)
     });
     assert_eq!(first, second);
 }
@@ -207,9 +207,9 @@ async fn replicate<const RETRIES: bool>(host: Host, _: NodeReports<()>) -> io::R
 #[test]
 fn replication_bug_is_found_only_by_a_partition() {
     let (found, _) = run_with_fault("cut", false, replicate::<false>);
-    assert!(found.outcome.violations[0].text.starts_with("n2: the log has a gap"));
-    assert_eq!(run_with_fault("stall", false, replicate::<false>).0.outcome.verdict, Verdict::Pass);
-    assert_eq!(run_with_fault("cut", false, replicate::<true>).0.outcome.verdict, Verdict::Pass);
+    assert!(found.violations[0].text.starts_with("n2: the log has a gap"));
+    assert_eq!(run_with_fault("stall", false, replicate::<false>).0.verdict, Verdict::Pass);
+    assert_eq!(run_with_fault("cut", false, replicate::<true>).0.verdict, Verdict::Pass);
 }
 
 /// Appends the host's name to a file at each boot, and reports the file.
@@ -228,7 +228,7 @@ fn files_belong_to_their_host_and_survive_all_but_a_wipe() {
             let (run, mut logs) = run_with_fault(kind, is_spawned, log_boots);
             logs.sort();
             assert_eq!(logs, ["n1", "n2", after_reboot], "{kind}");
-            assert_eq!((run.outcome.verdict, fault_tally(&run)), (Verdict::Pass, (1, true)));
+            assert_eq!((run.verdict, fault_tally(&run)), (Verdict::Pass, (1, true)));
             let [note] = &run.evidence.notes[..] else { panic!("{:?}", run.evidence.notes) };
             assert_eq!(note.kind, NoteKind::Warning);
             assert!(note.text.starts_with("durability was not tested"));
@@ -240,12 +240,12 @@ fn files_belong_to_their_host_and_survive_all_but_a_wipe() {
 fn inapplicable_faults_are_not_counted() {
     let (run, _) = run_with_fault("lossy", false, echo);
     assert_eq!(fault_tally(&run), (0, false));
-    assert_eq!(run.outcome.idle[0].text, "it does not apply to `madsim::net`");
+    assert_eq!(run.idle[0].text, "it does not apply to `madsim::net`");
     assert_eq!(run.evidence.notes[0].kind, NoteKind::Unchecked);
     for kind in ["stall", "tear", "restore"] {
         let (run, boots) = run_with_fault(kind, false, log_boots);
         assert_eq!((fault_tally(&run), boots.len()), ((0, false), 2), "{kind}");
-        assert_eq!(run.outcome.idle[0].text, "it does not apply to `madsim::fs`");
+        assert_eq!(run.idle[0].text, "it does not apply to `madsim::fs`");
     }
     // Without sockets, both apply and find nothing to affect.
     for kind in ["lossy", "cut"] {
@@ -258,7 +258,7 @@ fn misuse_of_a_file_is_a_panic_of_its_node() {
     let (run, _) = run_with_fault("cut", false, |_, _: NodeReports<()>| async {
         File::create("empty").await?.read_at(&mut [0], 9).await.map(drop)
     });
-    assert_eq!(run.outcome.class, Some(crate::outcome::FailureClass::Panic));
+    assert_eq!(run.class, Some(crate::outcome::FailureClass::Panic));
 }
 
 /// Records the kind of each activity.

@@ -5,7 +5,6 @@ mod conformance;
 mod cores;
 mod crash_models;
 mod durability;
-mod edited_scenarios;
 mod invariants;
 mod madsim_code;
 mod madsim_io;
@@ -13,6 +12,7 @@ mod overlapping_faults;
 mod plans;
 mod process_exit;
 mod resets;
+mod scenario_settings;
 mod threads;
 mod timers;
 mod verdicts;
@@ -25,7 +25,7 @@ use host::{Host, Members};
 use crate::doc::TomlDoc;
 use crate::outcome::Outcome;
 use crate::registry::{NoParams, Registry, define_node, define_workload};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 use crate::scenario::Scenario;
 use crate::shared::MadsimPlugin;
 use crate::workload::{Client, ClientFuture, Workload, WorkloadRun};
@@ -110,7 +110,7 @@ fn parse_with_profile_overrides(registry: &Registry, text: &str, constants: &str
 fn run_scenario_text(registry: Registry, text: &str, seed: u64) -> Outcome {
     let registry = leak(registry);
     let scenario = parse_scenario(registry, text);
-    run(&scenario, registry, &Options::seed(seed)).unwrap()
+    run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap()
 }
 
 /// The values that nodes report to their test.
@@ -131,7 +131,7 @@ where
     let registry = leak(registry_with_node(move |host, _| node(host, node_reports.clone())));
     let scenario =
         parse_with_profile_overrides(registry, &idle_scenario_text(duration, hosts), constants);
-    run(&scenario, registry, &Options::seed(seed)).unwrap();
+    run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
     std::mem::take(&mut *reports.lock().unwrap())
 }
 

@@ -13,7 +13,7 @@ use crate::fault::{Fault, FaultControl};
 use crate::outcome::{FailureClass, NoEffectReason};
 use crate::plan::Plan;
 use crate::registry::{NoParams, Registry, define_fault};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 
 /// A test fault: a process crash, a power loss with torn writes, or a disk wipe (which
 /// `[tolerates]` must allow).
@@ -73,7 +73,7 @@ fn ineffective_fault_reports_its_reason() {
     let registry = leak(test_registry());
     let ineffective = |faults: &[String]| {
         let scenario = parse_scenario(registry, &scenario_text(&[&faults.concat()]));
-        let outcome = run(&scenario, registry, &Options::seed(5)).unwrap();
+        let outcome = run_seed(&scenario, registry, &Options::seed(5), Hooks::default()).unwrap();
         let reason = outcome.idle.iter().map(|ineffective| {
             (ineffective.kind.clone(), ineffective.why, ineffective.text.clone())
         });
@@ -142,7 +142,8 @@ fn each_trigger_fires_at_every_occurrence_and_replays() {
     let run_with = |when: &str, rest: &str, plan: Option<Plan>| {
         let each = fault_toml("crash", &format!("on = \"there\"\nwhen = {{ {when} }}\n{rest}"));
         let scenario = parse_scenario(registry, &scenario_text(&[&first, &each]));
-        run(&scenario, registry, &Options { plan, ..Options::seed(5) }).unwrap()
+        run_seed(&scenario, registry, &Options { plan, ..Options::seed(5) }, Hooks::default())
+            .unwrap()
     };
     let booted = "event = \"booted\", nth = \"each\", after = \"0ms..30ms\"";
     let lasts = "lasts = \"20ms\"";

@@ -1,7 +1,8 @@
 //! Tests for each verdict that the engine itself can give, and for the determinism of a seed.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use host::{IoClass as Traffic, OpenMode, Work};
@@ -10,11 +11,11 @@ use super::{parse_scenario, registry_with_node, run_scenario_text};
 use crate::check::{
     Check, CheckView, Conclusion, EventFilter, Finding, LivenessStatus, ObservedEvent,
 };
-use crate::event::KernelEvent;
+use crate::event::{KernelEvent, Phase};
 use crate::history::Trace;
 use crate::outcome::{FailureClass, Verdict};
 use crate::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};
-use crate::run::{Options, leak, run};
+use crate::run::{Hooks, Options, leak, run_seed};
 
 const BASE_SCENARIO: &str = "duration = \"5s\"\nsettle = \"1s\"\n[cluster]\nnode = \"subject\"\nhosts = 3\n\
                     [[workload]]\nkind = \"waits\"\n";
@@ -67,7 +68,7 @@ fn many_short_sleeps_all_complete() {
     }));
     let scenario = parse_scenario(registry, &BASE_SCENARIO.replace("hosts = 3", "hosts = 1"));
     for seed in 0..10 {
-        run(&scenario, registry, &Options::seed(seed)).unwrap();
+        run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).unwrap();
         assert_eq!(slept.swap(0, Relaxed), 1_000, "seed {seed}");
     }
 }
@@ -148,12 +149,12 @@ fn undecided_check_gives_unknown_not_fail() {
     let text =
         BASE_SCENARIO.replace("waits", "idle") + "[check]\nalways = [\"doubts\"]\nmin_acks = 0\n";
     let scenario = parse_scenario(registry, &text);
-    let outcome = run(&scenario, registry, &Options::seed(0)).unwrap();
+    let outcome = run_seed(&scenario, registry, &Options::seed(0), Hooks::default()).unwrap();
     assert_eq!((outcome.verdict, outcome.class, outcome.exit_code()), (Verdict::Unknown, None, 6));
     assert!(outcome.violations.is_empty(), "{:?}", outcome.violations);
     assert_eq!(outcome.undecided, ["doubts: there is too much of it"]);
     let muted = Options { mute: vec!["doubts".to_string()], ..Options::seed(0) };
-    let outcome = run(&scenario, registry, &muted).unwrap();
+    let outcome = run_seed(&scenario, registry, &muted, Hooks::default()).unwrap();
     assert_eq!((outcome.verdict, outcome.exit_code()), (Verdict::Pass, 0));
 }
 
@@ -174,9 +175,7 @@ struct StubCheck {
 impl Check for StubCheck {
     fn observe(&mut self, event: &ObservedEvent<'_>, view: &CheckView<'_>) -> Result<(), Finding> {
         match (event.get(), self.on_read_back) {
-            (Some(KernelEvent::Phase { name: "read_back_begins" }), Some(on_read_back)) => {
-                on_read_back(view)
-            }
+            (Some(KernelEvent::Phase(Phase::ReadBack)), Some(on_read_back)) => on_read_back(view),
             _ => Ok(()),
         }
     }
@@ -230,7 +229,7 @@ fn safety_violation_outranks_liveness_violation() {
     let registry = leak(registry_with_checks(&FAILING_TEST_CHECKS));
     let run_of = |text: &str| {
         let scenario = parse_scenario(registry, text);
-        run(&scenario, registry, &Options::seed(3)).unwrap()
+        run_seed(&scenario, registry, &Options::seed(3), Hooks::default()).unwrap()
     };
     let late = run_of(&text);
     assert_eq!((late.class, late.exit_code()), (Some(FailureClass::Liveness), 2));
@@ -266,7 +265,13 @@ fn liveness_violation_does_not_hide_data_loss_after_recovery() {
         let shows = format!("[shows]\nsymptoms = [\"violates({liveness_check})\"]\n");
         let text =
             BASE_SCENARIO.replace("waits", "idle") + &checks + if expected { &shows } else { "" };
-        let outcome = run(&parse_scenario(registry, &text), registry, &Options::seed(3)).unwrap();
+        let outcome = run_seed(
+            &parse_scenario(registry, &text),
+            registry,
+            &Options::seed(3),
+            Hooks::default(),
+        )
+        .unwrap();
         assert!(
             outcome.violations.iter().any(|v| v.check == liveness_check),
             "{:?}",
@@ -420,7 +425,7 @@ fn seed_gives_the_same_digest_on_any_thread() {
             other_wall: perturbed,
             ..Options::seed(seed)
         };
-        let outcome = run(&scenario, registry, &options).unwrap();
+        let outcome = run_seed(&scenario, registry, &options, Hooks::default()).unwrap();
         assert!(outcome.events > 1_000, "{}", outcome.events);
         (outcome.digest, outcome.canary)
     };
@@ -454,7 +459,9 @@ fn workload_continues_only_for_the_recovery_period() {
             .replace("duration", &format!("{recovery}duration"));
         let registry = leak(registry_with_node(node));
         let options = Options { trace: Trace::Full, ..Options::seed(1) };
-        let outcome = run(&parse_scenario(registry, &text), registry, &options).unwrap();
+        let outcome =
+            run_seed(&parse_scenario(registry, &text), registry, &options, Hooks::default())
+                .unwrap();
         let phases = outcome.trace.iter().filter(|line| line.source == "phase");
         phases.map(|line| (line.word, line.at / 1_000_000)).collect::<Vec<_>>()
     };

@@ -81,8 +81,8 @@ use scheduler::{CompletedRequest, FreedRequest, WaitReason};
 pub(crate) use sites::{AwaitedVisit, SiteLog, Visit, Visitor};
 pub(crate) use snapshot_types::LastEventByKind;
 pub use snapshot_types::{HostStateSnapshot, WorldSnapshot};
-pub use storage::IoFaultKind;
 use storage::Storage;
+pub use storage::{AfterFailedFsync, IoEffect};
 pub(crate) use storage::{DiskImage, PowerLossSpec, TornWriteParams};
 pub(crate) use supervisor::Supervisor;
 

@@ -8,16 +8,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
-use kernel::internal::{Table, run_seed};
+use kernel::error::Error;
+use kernel::internal::Table;
 use kernel::outcome::Outcome;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
+use kernel::session::Session;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::constants::ProfileConstants;
 use crate::machine::load::{ClientPacing, ClusterAndWriteLoad};
 use crate::systems::{RaftTiming, TunableSystem};
-use kernel::error::Error;
-use kernel::session::Session;
 
 /// The file name of the generated scenario.
 pub const SCENARIO_FILE: &str = "compared.toml";
@@ -140,7 +140,9 @@ impl LeaderKillSchedule {
             let sets = [("duration".to_string(), show_duration(duration))];
             let scenario =
                 session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &sets)?;
-            let outcome = run_seed(session, &scenario, &Options::seed(seed), "compare")?;
+            let outcome =
+                run_seed(&scenario, session.registry, &Options::seed(seed), Hooks::default())
+                    .map_err(|error| Error::of_run("compare", &error))?;
             let text = format!(
                 "the simulation of seed {seed} ended with verdict `{}`",
                 outcome.verdict.word()

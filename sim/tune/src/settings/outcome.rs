@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use kernel::internal::{RunnerError, StudyRunRow, run_seed_with_breakdown};
+use kernel::error::Error;
+use kernel::internal::{RunnerError, StudyRunRow};
 use kernel::outcome::exit;
-use kernel::run::Options;
+use kernel::run::{Hooks, Options, run_seed};
 use kernel::study::statistics::SummaryStatistics;
 use report::run::labels::HostLabels;
 use report::run::why::describe_election_cause;
@@ -283,7 +284,9 @@ fn miss(trials: &mut RowTrials<'_, '_>, rejection: &Rejection) -> Result<Miss, R
     if is_election && !matches!(condition.kind, ConditionKind::Disruption(_)) {
         // Only an observed run knows what a heartbeat has waited for.
         let scenario = session.load_scenario(&condition.file, &overrides.settings)?;
-        let observed = run_seed_with_breakdown(session, &scenario, &Options::seed(seed))?;
+        let observed =
+            run_seed(&scenario, session.registry, &Options::seed(seed), Hooks::with_breakdown())
+                .map_err(Error::from)?;
         cause = observed
             .breakdown
             .and_then(|it| describe_election_cause(&it, &HostLabels::of(&scenario)));

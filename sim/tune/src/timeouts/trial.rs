@@ -9,19 +9,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kernel::error::Error;
+use kernel::files::write_atomically;
 use kernel::outcome::exit;
-use kernel::run::Options;
+use kernel::parallel::ShouldStopFn;
+use kernel::run::{Hooks, Options, run_seed};
+use kernel::session::Session;
 use kernel::study::advice::StudyCell;
 use kernel::study::statistics::SummaryStatistics;
+use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
 
 use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};
 use super::disruption::{DAYS_PER_MONTH, TolerableFault};
 use crate::systems::RaftTiming;
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::parallel::ShouldStopFn;
-use kernel::session::Session;
-use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
 
 /// The study's columns, in the order of `STUDY_METRICS_TOML`.
 #[derive(Clone, Copy)]
@@ -210,8 +210,13 @@ impl TimingEvaluator<'_> {
             }
             let (mut has_fired, mut has_effect) = (false, false);
             for seed in 0..EFFECT_SEED_COUNT {
-                let run = kernel::run::run(&scenario, self.session.registry, &Options::seed(seed));
-                let faults = run.map_err(|why| usage_error(&why))?.faults;
+                let run = run_seed(
+                    &scenario,
+                    self.session.registry,
+                    &Options::seed(seed),
+                    Hooks::default(),
+                );
+                let faults = run.map_err(|why| usage_error(&why.to_string()))?.faults;
                 has_fired |= faults.iter().any(|fault| fault.fired > 0);
                 has_effect = faults.iter().any(|fault| fault.effects > 0);
                 if has_effect {

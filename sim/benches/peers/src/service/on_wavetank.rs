@@ -1,8 +1,9 @@
 //! The service under `Sim`, without faults, on the modelled links and disks of `ssd_lan`.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
-use kernel::run::{Options, leak, run};
+use kernel::run::{Hooks, run_seed, Options, leak};
 use kernel::session::Session;
 use wavetank_tokio as tokio;
 
@@ -22,7 +23,7 @@ pub fn prepare() -> crate::SeedRunner {
     let registry = leak(sim.into_registry("service"));
     let scenario = Session::new(registry).load_scenario("service", &[]).expect("it is valid");
     Box::new(move |seed| {
-        run(&scenario, registry, &Options::seed(seed)).expect("the run has a verdict");
+        run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).expect("the run has a verdict");
         COMPLETED_OPS.swap(0, Relaxed)
     })
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seed::check::ObservedEvent;
-use seed::event::{ClientEvent, OpOutcome};
+use seed::event::{ClientEvent, OpOutcome, Phase};
 
 use super::record::{HistoryPosition, SEQUENCE_START};
 use crate::common::operation::{OperationKind, is_built_in_without_key};
@@ -116,7 +116,7 @@ impl NodeHistory {
         let now =
             HistoryPosition { sequence: SEQUENCE_START + self.event_count, at_ns: observed.at };
         let Some(event) = observed.get::<ClientEvent>() else {
-            if starts_phase(observed, "blackout") {
+            if starts_phase(observed, Phase::FinalFault) {
                 self.final_fault = Some(now);
             }
             return None;

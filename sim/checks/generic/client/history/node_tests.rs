@@ -4,7 +4,7 @@
 use host::Event;
 use proptest::prelude::*;
 use seed::check::{Conclusion, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 
 use super::level::RequiredGuarantee;
 use super::node_verdict::{FAST_SEARCH_STEPS_MAX, NodeVerdict};
@@ -72,7 +72,7 @@ impl NodeScript {
     }
 
     pub(crate) fn events(&self) -> impl Iterator<Item = ObservedEvent<'_>> {
-        static FINAL_FAULT: KernelEvent = KernelEvent::Phase { name: "blackout" };
+        static FINAL_FAULT: KernelEvent = KernelEvent::Phase(Phase::FinalFault);
         (1..).zip(&self.0).map(|(ms, (host, event))| {
             let event = event.as_ref().map_or(&FINAL_FAULT as &dyn Event, |event| event);
             ObservedEvent { at: ms * 1_000_000, host: *host, boot: 1, event }

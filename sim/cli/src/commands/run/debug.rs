@@ -6,7 +6,7 @@ use std::sync::Arc;
 use host::backend::Attachment;
 use kernel::error::Error;
 use kernel::evidence::NoteKind;
-use kernel::outcome::{OutcomeWithEvidence, exit};
+use kernel::outcome::{Outcome, exit};
 use kernel::scenario::Scenario;
 use kernel::session::{Session, require_known_name};
 use programs::{DebugOptions, GdbOptions, GdbStop, LogSink};
@@ -41,7 +41,7 @@ impl ProgramDebugging {
         session: &Session,
         (scenario, seed): (&Scenario, u64),
         (args, format): (&ProgramDebugArgs, OutputFormat),
-        trial_run: impl FnOnce() -> Result<OutcomeWithEvidence, Error>,
+        trial_run: impl FnOnce() -> Result<Outcome, Error>,
     ) -> Result<ProgramDebugging, Error> {
         let hosts = kernel::program_hosts(scenario);
         check_hosts(args, scenario, &hosts)?;
@@ -138,7 +138,7 @@ fn open_log(
 fn listen_for_gdb(
     target: &GdbProcessArg,
     args: &ProgramDebugArgs,
-    trial_run: impl FnOnce() -> Result<OutcomeWithEvidence, Error>,
+    trial_run: impl FnOnce() -> Result<Outcome, Error>,
 ) -> Result<Option<GdbOptions>, Error> {
     let port = args.gdb_port.unwrap_or(0);
     let cannot_listen = |error| {
@@ -167,8 +167,8 @@ fn listen_for_gdb(
 
 /// If the violation follows a crash on `host`, the process is gone by then, so the run stops at the
 /// crash.
-fn stop_at_violation(run: &OutcomeWithEvidence, host: &str) -> Option<GdbStop> {
-    let at_ns = run.outcome.violations.first()?.at_ns;
+fn stop_at_violation(run: &Outcome, host: &str) -> Option<GdbStop> {
+    let at_ns = run.violations.first()?.at_ns;
     let just_before = at_ns.saturating_sub(CRASH_TO_VIOLATION_NS_MAX)..=at_ns;
     let has_crashed = run.evidence.notes.iter().any(|note| {
         note.kind == NoteKind::Crash && note.host == host && just_before.contains(&note.at_ns)

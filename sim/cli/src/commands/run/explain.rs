@@ -5,13 +5,13 @@ use std::time::Duration;
 use kernel::error::Error;
 use kernel::explanation::{EXPLANATION_TIME, Explainer, ExplanationBudget, Findings};
 use kernel::loss_cause::add_power_loss_note_until;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use report::progress::{ProgressLine, run_with_progress_updates};
 
 /// Explains `run`, which took `run_time`.
 pub fn explain(
     explainer: &Explainer<'_>,
-    run: &mut OutcomeWithEvidence,
+    run: &mut Outcome,
     run_time: Duration,
 ) -> Result<Findings, Error> {
     with_progress(run_time, |budget| explainer.explain(run, budget))
@@ -20,7 +20,7 @@ pub fn explain(
 /// Only adds notes to `run`, for output that has no place for other findings.
 pub fn add_notes(
     &Explainer { session, scenario, options, .. }: &Explainer<'_>,
-    run: &mut OutcomeWithEvidence,
+    run: &mut Outcome,
     run_time: Duration,
 ) -> Result<(), Error> {
     with_progress(run_time, |budget| {

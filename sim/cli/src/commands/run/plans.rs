@@ -7,7 +7,7 @@ use kernel::anchored::{PlanSearch, anchor_failure};
 use kernel::changes::RunOverrides;
 use kernel::error::Error;
 use kernel::files::write_atomically;
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use kernel::parallel::jobs_or_cpu_count;
 use kernel::replay::exact_replay_plan;
 use kernel::run::Options;
@@ -58,10 +58,9 @@ pub fn keep_plan(
     path: &Path,
     overrides: &RunOverrides,
     (scenario, options): (&Arc<Scenario>, &Options),
-    run: &OutcomeWithEvidence,
+    run: &Outcome,
 ) -> Result<(), Error> {
-    let mut plan = exact_replay_plan(session, overrides, scenario, options, &run.outcome)?;
-    run.final_loss.record_in(&mut plan);
+    let plan = exact_replay_plan(session, overrides, scenario, options, &run)?;
     // First without anchors, so that an interrupt loses only those.
     if path.is_file() || !path.exists() {
         write_atomically(path, &plan.to_toml())?;

@@ -15,10 +15,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kernel::Time;
-use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
-use kernel::json;
+use kernel::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 use kernel::observe::ObservedActivity;
+use kernel::{Time, json};
 
 /// An event's sequence number and virtual time.
 type SequenceAndTime = (u64, Time);
@@ -58,7 +57,7 @@ impl JepsenHistory {
         self.last_event_seq_and_time = (self.last_event_seq_and_time.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
         match event.downcast_ref() {
-            Some(KernelEvent::Phase { name: "blackout" }) => {
+            Some(KernelEvent::Phase(Phase::FinalFault)) => {
                 self.final_power_loss_at = self.last_event_seq_and_time
             }
             Some(KernelEvent::Fault { kind, text }) => {

@@ -14,16 +14,16 @@ use std::ops::Not;
 use std::path::{Path, PathBuf};
 
 use kernel::Time;
+use kernel::error::Error;
 use kernel::internal::RunSeries;
 use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
-use kernel::outcome::OutcomeWithEvidence;
+use kernel::outcome::Outcome;
 use serde::Serialize;
 
 use super::spans::{HostSpan, SpanKind};
 use crate::run::curves::title_of;
 use crate::run::faults::faults_with_end_times;
 use crate::run::text::fault_table_cells;
-use kernel::error::Error;
 
 /// The pid of the pseudo-process for phases, faults and violations. Hosts have the following pids.
 const SIMULATOR_PID: usize = 1;
@@ -292,8 +292,8 @@ impl PerfettoWriter {
         }
     }
 
-    pub(super) fn finish(mut self, run: &OutcomeWithEvidence) -> Result<(), Error> {
-        let outcome = &run.outcome;
+    pub(super) fn finish(mut self, run: &Outcome) -> Result<(), Error> {
+        let outcome = &run;
         self.write_counters(&run.series.to_series());
         for (fault, to_ns) in faults_with_end_times(outcome) {
             let args = PerfettoEventArgs::Fault {

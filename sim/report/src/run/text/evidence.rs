@@ -22,7 +22,8 @@ impl RunReport<'_> {
     /// Renders what a run that did not fail has tested: the operations checked, the faults that had
     /// an effect, and the checks that held. For any verdict, also lists the excused violations.
     pub(crate) fn render_checked_summary(&self) -> String {
-        let RunReport { outcome, evidence, colour_mode: colour, .. } = *self;
+        let RunReport { outcome, colour_mode: colour, .. } = *self;
+        let evidence = &outcome.evidence;
         let excuses =
             outcome.excused.iter().map(|excuse| format!("{}: {}", excuse.check, excuse.text));
         let excused: String = excuses.map(|text| wrap_text(&text, 2, WRAP_WIDTH)).collect();
@@ -42,14 +43,15 @@ impl RunReport<'_> {
         format!(
             "  {}\n  {}{unmet}\n{excused}",
             checked.join(", "),
-            describe_checks_held(outcome, evidence, colour)
+            describe_checks_held(outcome, colour)
         )
     }
 
     /// Renders why the run is `vacuous` or `unknown`. For other verdicts, renders only a mistake in
     /// the test, if there is one.
     pub(crate) fn render_why_inconclusive(&self) -> String {
-        let RunReport { outcome, evidence, .. } = *self;
+        let outcome = self.outcome;
+        let evidence = &outcome.evidence;
         let verdict = outcome.verdict;
         if matches!(verdict, Verdict::Vacuous | Verdict::Unknown) {
             return outcome
@@ -62,7 +64,8 @@ impl RunReport<'_> {
     }
 }
 
-fn describe_checks_held(outcome: &Outcome, evidence: &CheckEvidence, colour: ColourMode) -> String {
+fn describe_checks_held(outcome: &Outcome, colour: ColourMode) -> String {
+    let evidence = &outcome.evidence;
     if outcome.watched == 0 {
         return colour.warn("no check is enabled, so nothing could fail");
     }

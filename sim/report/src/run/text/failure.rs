@@ -39,12 +39,12 @@ impl RunReport<'_> {
         parts.extend(notes::render_crashes(&crashes, &labels, self.with_trace));
         parts.extend(notes::render_blocked_threads(notes, &labels, self.with_trace));
         parts.extend(notes::render_remarks(notes, &labels));
-        parts.extend(evidence::render_involved_ops(self.evidence, self.with_trace));
+        parts.extend(evidence::render_involved_ops(&self.outcome.evidence, self.with_trace));
         let timeline_position = parts.len();
         let quoted = output::select_last_output(
             self.outcome,
             violation,
-            self.evidence.death.as_ref(),
+            self.outcome.evidence.death.as_ref(),
             notes,
         );
         parts.extend(output::render_last_output(&self.outcome.trace, &quoted, &labels));
@@ -99,7 +99,8 @@ impl RunReport<'_> {
     /// The last crash on a host that the violation blames, or else on any host.
     pub(super) fn decisive_crash(&self) -> Option<&RunNote> {
         let hosts = self.deciding_violation().map(Violation::blamed_hosts).unwrap_or_default();
-        let crashes = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::Crash);
+        let crashes =
+            self.outcome.evidence.notes.iter().filter(|note| note.kind == NoteKind::Crash);
         crashes.max_by_key(|note| hosts.contains(&note.host.as_str()))
     }
 
@@ -117,15 +118,16 @@ impl RunReport<'_> {
             .as_ref()
             .map(|it| with_messages(&it.lines, &it.chain.messages));
         let trace = detailed.as_ref().unwrap_or(&self.outcome.trace);
-        let losses = self.evidence.notes.iter().filter(|note| note.kind == NoteKind::PowerLoss);
+        let losses =
+            self.outcome.evidence.notes.iter().filter(|note| note.kind == NoteKind::PowerLoss);
         let power_losses: Vec<_> = losses.map(|note| note.at_ns).collect();
         let fired = &self.outcome.fired;
         let query = Query {
             violation,
             invariant: self.invariant_of(violation).unwrap_or_default(),
             is_liveness: self.outcome.class == Some(FailureClass::Liveness),
-            failed_at: self.evidence.failed_at(violation.at_ns),
-            operations: &self.evidence.violation_operations,
+            failed_at: self.outcome.evidence.failed_at(violation.at_ns),
+            operations: &self.outcome.evidence.violation_operations,
             needed_faults: self
                 .findings
                 .needed_faults
@@ -154,7 +156,7 @@ impl RunReport<'_> {
                 "  faults: none is needed; the seed also fails without any fault\n".into(),
             );
         }
-        let until = self.evidence.failed_at(violation.at_ns);
+        let until = self.outcome.evidence.failed_at(violation.at_ns);
         let fired = &self.outcome.fired;
         let earlier: Vec<usize> = (0..fired.len())
             .filter(|at| !fired[*at].hosts.is_empty() && fired[*at].at <= until)
@@ -162,7 +164,7 @@ impl RunReport<'_> {
         let needed = self.findings.needed_faults.as_ref().map_or(&earlier, |it| &it.indices);
         let is_minimal = self.findings.needed_faults.as_ref().is_some_and(|it| it.is_minimal);
         let is_explained = self.findings.needed_faults.as_ref().is_none()
-            && self.evidence.notes.iter().any(|note| note.kind == NoteKind::PowerLoss);
+            && self.outcome.evidence.notes.iter().any(|note| note.kind == NoteKind::PowerLoss);
         let total = earlier.len();
         let sentence = match needed.len() {
             _ if self.outcome.faults.is_empty() || is_explained => return None,

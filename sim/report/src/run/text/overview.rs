@@ -33,7 +33,7 @@ impl RunReport<'_> {
         top.extend(notes::render_blocked_threads(notes, &labels, true));
         top.extend(notes::render_remarks(notes, &labels));
         top.extend(self.render_symptoms());
-        top.extend(evidence::render_involved_ops(self.evidence, true));
+        top.extend(evidence::render_involved_ops(&self.outcome.evidence, true));
         top.extend(self.render_curves());
         top.extend(self.render_fault_plan(if is_brief { PLAN_ROWS_ON_SCREEN } else { usize::MAX }));
         let page = |timeline_lines: usize, metrics_max: usize| {

@@ -3,9 +3,10 @@
 //! number shows the reader that its exact value does not matter; one that stays precise shows that
 //! it does.
 
-use super::ShrinkState;
 use seed::Time;
-use seed::plan::{FiredFault, Plan, When, shrink_candidates};
+use seed::plan::{FiredFault, Plan, Timing, shrink_candidates};
+
+use super::ShrinkState;
 
 /// The granularities that times are rounded to, from 1 s down to 1 us.
 const ROUNDING_STEPS_NS: [Time; 7] =
@@ -49,14 +50,14 @@ impl ShrinkState<'_> {
     /// Rounds the time of a fault or, if an event triggers it, the delay after that event.
     fn round_fault_time(&mut self, i: usize) -> bool {
         let values = |fault: &FiredFault| match fault.when {
-            Some(When::Event { after, .. }) if after > 0 => {
+            Some(Timing::Triggered { after, .. }) if after > 0 => {
                 std::iter::once(0).chain(rounded_times(after)).collect()
             }
             Some(_) => Vec::new(),
             None => rounded_times(fault.at).collect(),
         };
         let put = |fault: &mut FiredFault, ns| match &mut fault.when {
-            Some(When::Event { after, .. }) => *after = ns,
+            Some(Timing::Triggered { after, .. }) => *after = ns,
             _ => reschedule_fault(fault, ns),
         };
         self.try_fault_values(i, values, put)
@@ -120,7 +121,7 @@ impl ShrinkState<'_> {
     /// of its unsynced data, so most files need no entry.
     fn drop_surviving_writes(&mut self, i: usize) -> bool {
         self.repeat_while_improving(usize::MAX, |work| {
-            let survivors = &work.best_plan().exact[i].survivors;
+            let survivors = work.best_plan().exact[i].survivors.clone().unwrap_or_default();
             let flat: Vec<_> =
                 survivors.iter().flat_map(|(h, l)| l.iter().map(move |s| (h, s))).collect();
             if flat.is_empty() {
@@ -145,7 +146,7 @@ impl ShrinkState<'_> {
             };
             let all = std::iter::once(None).chain((0..flat.len().div_ceil(part_len)).map(Some));
             let lists: Vec<_> = all.map(omit).collect();
-            work.try_fault_values(i, |_| lists.clone(), |fault, list| fault.survivors = list)
+            work.try_fault_values(i, |_| lists.clone(), |fault, list| fault.survivors = Some(list))
         })
     }
 

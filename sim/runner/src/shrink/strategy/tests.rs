@@ -3,6 +3,7 @@
 //! simulation runs here.
 
 use proptest::prelude::*;
+use seed::internal::TriggerSource;
 
 use super::*;
 
@@ -55,11 +56,11 @@ impl ShrinkJudge for FakeShrinkJudge<'_> {
     }
 
     /// Returns a trigger for each fault whose recorded trigger has not been cleared.
-    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         let event = |line: &FiredFault| {
-            let word = line.trigger.split_once(" #")?.0.to_string();
+            let source = TriggerSource::Event(line.trigger.split_once(" #")?.0.to_string());
             let on = Some("n2".to_string());
-            Some(When::Event { word, on, nth: 3, after: 1_234_567 })
+            Some(Timing::Triggered { source, on, nth: 3, after: 1_234_567 })
         };
         let lines = case.plan.exact.iter().enumerate();
         lines.filter_map(|(i, line)| Some((i, event(line)?))).collect()
@@ -130,9 +131,9 @@ fn event_triggers_are_tried_before_times_are_rounded() {
     let trigger = "synced #3 + 1.234 ms (on n2)".to_string();
     let best = FakeShrinkJudge::new(&fails, 2)
         .shrink_faults(vec![FiredFault { trigger, ..crash_fault(0) }]);
-    let word = "synced".to_string();
+    let source = TriggerSource::Event("synced".to_string());
     let on = Some("n2".to_string());
-    let when = When::Event { word, on, nth: 3, after: 0 };
+    let when = Timing::Triggered { source, on, nth: 3, after: 0 };
     assert_eq!(
         best.case.plan.exact[0].when,
         Some(when),
@@ -168,7 +169,7 @@ impl ShrinkJudge for UnskippableOpJudge<'_> {
         Some(results)
     }
 
-    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         self.0.events(case)
     }
 
@@ -199,7 +200,7 @@ impl ShrinkJudge for SlowJudge<'_> {
         self.0.judge(cases)
     }
 
-    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, When)> {
+    fn events(&mut self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         self.0.events(case)
     }
 

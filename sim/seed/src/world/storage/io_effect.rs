@@ -1,5 +1,4 @@
-//! The kinds of fault on individual file operations: the engine's [`IoEffect`], and the released
-//! [`IoFaultKind`], which converts into it.
+//! The kinds of fault on individual file operations.
 
 use host::unit::Ratio;
 
@@ -32,7 +31,8 @@ pub enum IoEffect {
         /// Whether they land somewhere else, instead of nowhere.
         is_misdirected: bool,
     },
-    /// See [`IoFaultKind::Episodes`].
+    /// The device alternates between slow and normal periods. Each period lasts between a tenth of
+    /// its maximum duration and the maximum.
     SlowEpisodes {
         /// The minimum and maximum slowdown factor.
         factor: (u64, u64),
@@ -62,67 +62,5 @@ impl IoEffect {
 
     pub(super) fn fakes_dir_fsync(self) -> bool {
         matches!(self, IoEffect::FsyncLies(_) | IoEffect::DirOpsLost { fakes_fsync: true })
-    }
-}
-
-/// A kind of fault on individual file operations. Each `Ratio` is the fraction of operations
-/// affected.
-#[derive(Clone, Copy, Debug)]
-pub enum IoFaultKind {
-    /// Reads fail.
-    ReadError(Ratio),
-    /// Writes fail without writing anything.
-    WriteError(Ratio),
-    /// Fsyncs fail. The pages are marked clean although they never reached the device.
-    SyncErrorClean(Ratio),
-    /// Fsyncs fail, and the file reverts to its contents before the writes.
-    SyncErrorReverts(Ratio),
-    /// Fsyncs fail, and so does every later fsync of that file until the next boot.
-    SyncErrorStays(Ratio),
-    /// Fsyncs report success, but the data becomes durable only after this delay (ns), or when the
-    /// fault ends.
-    SyncLies(Option<Time>),
-    /// The next power loss undoes the most recent directory operations.
-    NamesLost {
-        /// If true, directory fsyncs falsely report success, so fsynced operations can be lost too.
-        synced: bool,
-    },
-    /// Writes never reach the device.
-    LoseWrite(Ratio, DamageOnset),
-    /// Writes go to the wrong location.
-    Misdirect(Ratio, DamageOnset),
-    /// The device alternates between slow and normal periods. Each period lasts between a tenth of
-    /// its maximum duration and the maximum.
-    Episodes {
-        /// The minimum and maximum slowdown factor.
-        factor: (u64, u64),
-        /// The maximum duration of a slow period.
-        slow_ns: Time,
-        /// The maximum duration of a normal period.
-        well_ns: Time,
-    },
-}
-
-impl From<IoFaultKind> for IoEffect {
-    fn from(kind: IoFaultKind) -> IoEffect {
-        use AfterFailedFsync::{Clean, KeepsFailing, Reverted};
-        match kind {
-            IoFaultKind::ReadError(share) => IoEffect::ReadError(share),
-            IoFaultKind::WriteError(share) => IoEffect::WriteError(share),
-            IoFaultKind::SyncErrorClean(share) => IoEffect::FsyncError(share, Clean),
-            IoFaultKind::SyncErrorReverts(share) => IoEffect::FsyncError(share, Reverted),
-            IoFaultKind::SyncErrorStays(share) => IoEffect::FsyncError(share, KeepsFailing),
-            IoFaultKind::SyncLies(delay) => IoEffect::FsyncLies(delay),
-            IoFaultKind::NamesLost { synced } => IoEffect::DirOpsLost { fakes_fsync: synced },
-            IoFaultKind::LoseWrite(share, onset) => {
-                IoEffect::StrayWrite { share, onset, is_misdirected: false }
-            }
-            IoFaultKind::Misdirect(share, onset) => {
-                IoEffect::StrayWrite { share, onset, is_misdirected: true }
-            }
-            IoFaultKind::Episodes { factor, slow_ns, well_ns } => {
-                IoEffect::SlowEpisodes { factor, slow_ns, normal_ns: well_ns }
-            }
-        }
     }
 }

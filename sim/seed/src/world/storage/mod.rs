@@ -39,7 +39,7 @@ use crate::site::SiteKind;
 use device::{BlockDevice, DeviceJob, DeviceJobKind};
 pub(crate) use disk::{DiskImage, PowerLossSpec};
 use disk::{HostDisk, PowerLossOutcome};
-pub use io_effect::{AfterFailedFsync, IoEffect, IoFaultKind};
+pub use io_effect::{AfterFailedFsync, IoEffect};
 use locks::FileLocks;
 use sharing::Disks;
 pub(crate) use tearing::TornWriteParams;

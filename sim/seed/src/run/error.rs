@@ -2,11 +2,6 @@
 
 use std::{fmt, io};
 
-/// The prefix of the error for a bug in the simulator itself.
-pub const SIMULATOR_PANIC_PREFIX: &str = "the simulator itself panicked";
-/// The prefix of the error when the OS cannot create the run's thread.
-pub const THREAD_SPAWN_ERROR_PREFIX: &str = "cannot start a thread for the run";
-
 /// Why a run has no outcome.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -25,6 +20,8 @@ pub enum RunError {
     },
 }
 
+impl std::error::Error for RunError {}
+
 impl From<String> for RunError {
     fn from(why: String) -> RunError {
         RunError::InvalidInput(why)
@@ -35,10 +32,12 @@ impl fmt::Display for RunError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RunError::InvalidInput(why) => f.write_str(why),
-            RunError::ThreadSpawn(error) => write!(f, "{THREAD_SPAWN_ERROR_PREFIX}: {error}"),
+            RunError::ThreadSpawn(error) => write!(f, "cannot start a thread for the run: {error}"),
             RunError::Cancelled { .. } => f.write_str("the run was cancelled"),
-            RunError::SimulatorPanic(None) => f.write_str(SIMULATOR_PANIC_PREFIX),
-            RunError::SimulatorPanic(Some(text)) => write!(f, "{SIMULATOR_PANIC_PREFIX}: {text}"),
+            RunError::SimulatorPanic(None) => f.write_str("the simulator itself panicked"),
+            RunError::SimulatorPanic(Some(text)) => {
+                write!(f, "the simulator itself panicked: {text}")
+            }
         }
     }
 }
