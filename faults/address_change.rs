@@ -6,7 +6,7 @@
 //! heal does not bring that address back. Built-in nodes connect by name, and see only the crash.
 
 use seed::fault::Fault;
-use seed::internal::{Facility, FaultProperties};
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};

@@ -11,7 +11,7 @@
 
 use host::unit::{Ratio, show_ratio};
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

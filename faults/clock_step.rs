@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
-use seed::internal::{Facility, FaultProperties, Onset};
+use seed::fault::properties::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

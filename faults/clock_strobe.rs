@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
+use seed::fault::properties::{Facility, FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::join_host_names;
 

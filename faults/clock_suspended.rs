@@ -11,8 +11,8 @@
 //! See `clock_step` for a wall clock that the hypervisor corrects afterwards, and `suspend` for a
 //! host whose clocks count the suspended time.
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
+use seed::fault::properties::{Facility, FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::{Direction, FaultTargets, LinkPeers, LinkSides};
 

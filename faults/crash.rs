@@ -8,7 +8,7 @@
 //! See `pause` for a process that hangs, and `power_loss` for the loss of unsynced data.
 
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};

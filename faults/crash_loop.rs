@@ -12,8 +12,8 @@
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::join_host_names;
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use host::settings::Text;
 use host::unit::nanos;
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, IoEffect};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::io_fault;
 

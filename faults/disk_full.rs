@@ -13,7 +13,7 @@
 
 use host::unit::{Size, show_size};
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -9,7 +9,7 @@
 //! This fault causes no I/O errors. See `disk_stall` for a device that stops responding.
 
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

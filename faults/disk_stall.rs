@@ -8,7 +8,7 @@
 //! See `disk_slow` for a slow device, and `disk_full` for a full one.
 
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};

@@ -3,9 +3,9 @@
 //!
 //! Each query counts as an effect. Built-in nodes make none.
 
-use host::internal::addresses::DnsFault;
+use host::simulated::addresses::DnsFault;
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use host::internal::addresses::DnsFault;
+use host::simulated::addresses::DnsFault;
 use host::unit::show_duration;
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
 use seed::fault::Fault;
-use seed::internal::{Facility, FaultProperties};
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::workload::RetryOverride;
 
 use crate::retry_storm::ClientRetryFault;

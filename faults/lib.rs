@@ -29,8 +29,8 @@ use std::sync::Arc;
 
 use host::Rng;
 use host::settings::Text;
-use seed::fault::{DamageOnset, Fault, FaultControl};
-use seed::internal::{FaultProperties, IoEffect};
+use seed::fault::properties::FaultProperties;
+use seed::fault::{DamageOnset, Fault, FaultControl, IoEffect};
 use seed::plan::HostGroups;
 use seed::registry::{Definition, define_fault};
 

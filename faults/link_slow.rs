@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{Rate, nanos, show_duration, show_rate};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::per_target_fault;
 

@@ -11,8 +11,8 @@
 //! Not modelled: bridges that forward traffic. Sources: Jepsen's `bridge`; Alfatafta et al.,
 //! "Toward a generic fault tolerance technique for partial network partitioning" (OSDI 2020).
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{FaultTargets, join_host_names, link_partition_fault, shuffle};

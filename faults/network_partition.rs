@@ -11,8 +11,8 @@
 //! See `link_lossy` and `link_slow` for degraded links, and `network_bridge` for two halves that
 //! share a host. The topologies follow Jepsen's partitioner and madsim's `clog`.
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 use seed::plan::HostGroups;
 
 use crate::{Direction, FaultTargets, LinkPeers, LinkSides, link_partition_fault};

@@ -10,8 +10,8 @@
 //!
 //! Source: Jepsen's `majorities-ring`.
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{FaultTargets, link_partition_fault, shuffle};

@@ -8,7 +8,7 @@
 //! See `clock_suspended` for a pause that also stops the clocks.
 
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};

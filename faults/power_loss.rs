@@ -10,7 +10,7 @@
 //! data.
 
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::registry::NoParams;
 
 use crate::{SelectedHosts, per_target_fault};

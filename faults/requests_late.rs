@@ -9,8 +9,8 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties};
 
 use crate::per_target_fault;
 

@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, show_duration};
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties};
 use seed::workload::RetryOverride;
 
 /// A fault that sets a retry hint on a random fraction of the clients.

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use host::internal::services::IncompleteUpgrade;
+use host::simulated::services::IncompleteUpgrade;
 use host::unit::{Ratio, nanos, show_duration};
 use seed::fault::{Fault, FaultControl};
 

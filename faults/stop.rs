@@ -8,8 +8,8 @@
 //!
 //! To model a supervisor that kills the process after a timeout, add a `crash`.
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl, NodeSettingOverrides};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -12,8 +12,8 @@
 //! connections keep working. Source: clock_gettime(2). CLOCK_BOOTTIME counts suspended time, and
 //! CLOCK_MONOTONIC, which timers use, does not.
 
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 use seed::plan::HostGroups;
 use seed::registry::NoParams;
 

@@ -19,8 +19,8 @@
 
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{self, Fault, IoEffect};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::{format_of_path_phrase, io_fault};
 

@@ -10,8 +10,8 @@
 //! aborts.
 
 use host::settings::Text;
+use seed::fault::properties::{Facility, FaultProperties};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties};
 
 host::settings! {
     /// The parameters of `task_panic`.

@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use host::unit::{Ratio, nanos, show_duration, show_ratio};
+use seed::fault::properties::{Facility, FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{Facility, FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
 use seed::fault::Fault;
-use seed::internal::{FaultProperties, Onset};
+use seed::fault::properties::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

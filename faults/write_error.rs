@@ -8,8 +8,8 @@
 //! for a full disk. Source: CORDS (Ganesan et al., FAST 2017).
 
 use host::unit::show_ratio;
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, IoEffect};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::read_error::IoErrorParams;
 use crate::{format_of_path_phrase, io_fault};

@@ -14,8 +14,8 @@
 //! pending writes.
 
 use host::unit::Ratio;
+use seed::fault::properties::{FaultProperties, Onset};
 use seed::fault::{Fault, FaultControl};
-use seed::internal::{FaultProperties, Onset};
 
 use crate::{SelectedHosts, per_target_fault};
 

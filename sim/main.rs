@@ -24,7 +24,7 @@ fn main() {
     // `wavetank` if it was found on `PATH`.
     let invoked_as = std::env::args().next().filter(|invoked_as| invoked_as.contains('/'));
     let invoked_as =
-        invoked_as.map_or("wavetank", |invoked_as| host::text::shell_quote(&invoked_as).leak());
+        invoked_as.map_or("wavetank", |invoked_as| util::shell::shell_quote(&invoked_as).leak());
     let program = if in_repository { "" } else { invoked_as };
     cli::declare_only_builtin_code();
     std::process::exit(cli::main(Registry { program, ..builtin_registry() }));

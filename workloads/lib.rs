@@ -1,12 +1,12 @@
-//! Workloads, in directories by subject. Each is one file, which a scenario's `[[workload]]` may
-//! name. A directory's `mod.rs` lists its workloads.
+//! The list of the built-in workloads. Each is one file, in the crate of its subject:
 //!
 //! | directory | clients of | Cargo feature |
 //! | --- | --- | --- |
-//! | `generic/` | any node or program | always built |
-//! | `store/` | the key-value store | `store` |
-//! | `broker/` | the Kafka-compatible broker | `broker` |
-//! | `grid/` | the data grid | `grid` |
+//! | `workloads/generic/` | any node | always built |
+//! | `sim/systems/programs/` | programs | always built |
+//! | `sim/systems/store/` | the key-value store | `store` |
+//! | `sim/systems/broker/` | the Kafka-compatible broker | `broker` |
+//! | `sim/systems/grid/` | the data grid | `grid` |
 //!
 //! All features are on by default.
 //!
@@ -31,19 +31,6 @@
 //! think = "10ms..30ms"
 //! ```
 
-#[macro_use]
-mod macros;
-
-mod common;
-
-#[cfg(feature = "broker")]
-mod broker;
-mod generic;
-#[cfg(feature = "grid")]
-mod grid;
-#[cfg(feature = "store")]
-mod store;
-
 use std::sync::Arc;
 
 use seed::registry::Definition;
@@ -52,13 +39,14 @@ use seed::workload::Workload;
 /// Returns the registry entries of all workloads of the enabled features, in alphabetical order.
 pub fn definitions() -> Vec<Definition<Arc<dyn Workload>>> {
     let subjects = [
-        generic::definitions(),
+        generic_workloads::definitions(),
+        program_system::workloads(),
         #[cfg(feature = "store")]
-        store::definitions(),
+        store_system::workloads::definitions(),
         #[cfg(feature = "broker")]
-        broker::definitions(),
+        broker_system::workloads::definitions(),
         #[cfg(feature = "grid")]
-        grid::definitions(),
+        grid_system::workloads::definitions(),
     ];
     let mut words: Vec<_> = subjects.into_iter().flatten().collect();
     words.sort_by_key(|workload| workload.word);

@@ -3,9 +3,9 @@
 use std::io::{Error, Result};
 
 use host::{Host, OpenMode};
-use kernel::crash::scenario::run_at_every_crash_point;
-use kernel::session::Session;
+use runner::session::Session;
 use seed::run::Options;
+use storm::crash::scenario::run_at_every_crash_point;
 
 use crate::bench::{IDLE_SCENARIO, TOY_CLASS, TestScenario, ms, registry_with_node};
 

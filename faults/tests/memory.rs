@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use host::{Host, Mono, Work};
 use proptest::prelude::*;
-use seed::event::KernelEvent;
+use record::event::KernelEvent;
 use seed::history::Trace;
 use seed::observe::{ObservedActivity, Observer, RunObservers};
 use seed::outcome::{Outcome, RunTraceLine};

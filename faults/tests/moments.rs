@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
+use explain::shrink::strategy::last_occurrence;
 use host::{Host, OpenMode};
-use kernel::internal::last_occurrence;
 use seed::Time;
 use seed::history::Trace;
 use seed::outcome::Outcome;

@@ -8,8 +8,8 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use host::doc::{Problem, SettingsReader, TomlDoc};
-use host::text::{self, ReadError};
+use config::doc::{Problem, SettingsReader, TomlDoc};
+use config::text::{self, ReadError};
 use host::{Addr, Member, Members};
 
 use super::args::{ClientOptions, ServeArgs};
@@ -383,7 +383,7 @@ mod tests {
         assert!(changed("id = 2", "id = 7").contains("member 2 is missing"));
         assert!(changed("[[member]]\nid = 1", "[[membre]]\nid = 1").contains("`member`"));
         assert!(
-            config_error_message(&"x".repeat(host::doc::FILE_MAX + 1)).contains("the limit is")
+            config_error_message(&"x".repeat(config::doc::FILE_MAX + 1)).contains("the limit is")
         );
     }
 

@@ -16,14 +16,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::library::{Library, LoadError};
-use kernel::outcome::Verdict;
-use kernel::registry::{PropertyKind, Registry};
-use kernel::run::{Hooks, Options, leak, run_seed};
-use kernel::scenario::Scenario;
 use programs::ProgramRow;
 use rows::{BENCH_ROWS, BenchRow};
+use runner::library::{Library, LoadError};
 use rustix::time::{ClockId, clock_gettime};
+use seed::outcome::Verdict;
+use seed::registry::{PropertyKind, Registry};
+use seed::run::{Hooks, Options, leak, run_seed};
+use seed::scenario::Scenario;
 use table::SeedCost;
 
 const USAGE: &str = "\
@@ -67,8 +67,8 @@ impl BenchRunner {
     /// Runs seeds 1 to `seeds`. Returns their total numbers of messages, fsyncs and polls.
     fn run_seeds(&self, scenario: &Arc<Scenario>, seeds: u64) -> Result<[u64; 3], String> {
         (1..=seeds).try_fold([0; 3], |[messages, syncs, polls], seed| {
-            let outcome =
-                run_seed(scenario, self.registry, &Options::seed(seed), Hooks::default())?;
+            let outcome = run_seed(scenario, self.registry, &Options::seed(seed), Hooks::default())
+                .map_err(|error| error.to_string())?;
             let metric = |name| outcome.measure(name).map_or(0, |measure| measure.value);
             Ok([messages + metric("frames"), syncs + metric("device_syncs"), polls + outcome.polls])
         })
@@ -133,7 +133,10 @@ impl BenchRunner {
 
     /// Runs seed 1. A run that does not pass may have ended early, and would seem cheap.
     fn run_passing_seed(&self, name: &str, scenario: &Arc<Scenario>) -> Result<(), String> {
-        match run_seed(scenario, self.registry, &Options::seed(1), Hooks::default())?.verdict {
+        match run_seed(scenario, self.registry, &Options::seed(1), Hooks::default())
+            .map_err(|error| error.to_string())?
+            .verdict
+        {
             Verdict::Pass => Ok(()),
             _ => Err(format!("{name}: seed 1 does not pass; `wavetank run` shows why")),
         }

@@ -6,7 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use kernel::result_store::{add_checksum, verify_and_strip_checksum};
+use runner::result_store::{add_checksum, verify_and_strip_checksum};
 use serde_json::Value;
 
 const WAVETANK: &str = env!("CARGO_BIN_EXE_wavetank");

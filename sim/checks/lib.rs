@@ -1,15 +1,13 @@
-//! Invariants and metrics, in directories by subject. Each file is one check that a scenario's
-//! `[check]` may name, or one group of metrics that every run collects. A directory's `mod.rs`
-//! lists its checks.
+//! The list of the built-in checks and metrics. Each is one file, in the crate of its subject:
 //!
-//! | directory | applies to | Cargo feature |
+//! | directory in `sim/` | applies to | Cargo feature |
 //! | --- | --- | --- |
-//! | `generic/` | any node | always built |
-//! | `programs/` | unmodified programs | always built |
-//! | `raft/` | nodes built on `raft-driver` | `raft` |
-//! | `store/` | the key-value store | `store` |
-//! | `broker/` | the Kafka-compatible broker | `broker` |
-//! | `grid/` | the data grid | `grid` |
+//! | `checks/generic/` | any node | always built |
+//! | `systems/programs/checks/` | unmodified programs | always built |
+//! | `systems/raft/` | nodes built on `raft-driver` | `raft` |
+//! | `systems/store/` | the key-value store | `store` |
+//! | `systems/broker/` | the Kafka-compatible broker | `broker` |
+//! | `systems/grid/` | the data grid | `grid` |
 //!
 //! All features are on by default. Keep the feature of every node crate that your program runs.
 //!
@@ -34,46 +32,29 @@
 //! min_acks = 500                                   # a run with fewer acks is vacuous
 //! ```
 
-#[macro_use]
-mod macros;
-
-mod common;
 mod glossary;
-mod optional;
-
-#[cfg(feature = "broker")]
-mod broker;
-#[cfg(all(feature = "elections", not(feature = "raft")))]
-#[allow(dead_code, reason = "the other checks of `raft` use the rest")]
-#[path = "raft/elections.rs"]
-mod elections;
-mod generic;
-#[cfg(feature = "grid")]
-mod grid;
-mod programs;
-#[cfg(feature = "raft")]
-mod raft;
-#[cfg(feature = "store")]
-mod store;
 
 use seed::registry::CheckDefinition;
 
 /// Returns every check of the enabled features, in alphabetical order.
 pub fn definitions() -> Vec<CheckDefinition> {
     let subjects = [
-        generic::client::definitions(),
-        generic::resources::definitions(),
-        programs::definitions(),
+        generic_checks::client::definitions(),
+        generic_checks::resources::definitions(),
+        program_checks::definitions(),
         #[cfg(all(feature = "elections", not(feature = "raft")))]
-        vec![CheckDefinition { word: "elections", ..elections::CHECK_DEFINITION }],
+        vec![CheckDefinition {
+            word: "elections",
+            ..generic_checks::elections::definition::<generic_checks::elections::RolesOnly>()
+        }],
         #[cfg(feature = "raft")]
-        raft::definitions(),
+        raft_system::checks::definitions(),
         #[cfg(feature = "store")]
-        store::definitions(),
+        store_system::checks::definitions(),
         #[cfg(feature = "broker")]
-        broker::definitions(),
+        broker_system::checks::definitions(),
         #[cfg(feature = "grid")]
-        grid::definitions(),
+        grid_system::checks::definitions(),
     ];
     let mut checks: Vec<CheckDefinition> = subjects.into_iter().flatten().collect();
     checks.sort_by_key(|check| check.word);

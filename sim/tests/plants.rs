@@ -21,7 +21,7 @@ mod rules;
 
 use std::collections::BTreeSet;
 
-use kernel::registry::PropertyKind;
+use seed::registry::PropertyKind;
 
 use crate::planted::{
     BugCase, DIVERGENCE_CHECKS, assert_all_caught, bug_case, failed_checks_in_sweep,

@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
-use kernel::check::{Check, CheckView, Finding, ObservedEvent};
-use kernel::evidence::CheckEvidence;
-use kernel::library::Library;
-use kernel::observe::RunObservers;
-use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};
-use kernel::run::{Hooks, Options, leak, run_seed};
+use record::evidence::CheckEvidence;
+use runner::library::Library;
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::outcome::{Outcome, Verdict};
+use seed::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};
+use seed::run::{Hooks, Options, leak, run_seed};
 
 use crate::program::{run_wavetank, scratch_dir};
 use crate::tank;

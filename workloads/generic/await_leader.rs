@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use seed::event::OpOutcome;
+use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::common::per_run::PerRunWorkload;

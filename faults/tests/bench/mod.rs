@@ -4,8 +4,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use config::doc::{Problem, TomlDoc};
 use host::{Addr, DeliveryMode, Host, IoClass, Members, Mono, OpenMode};
-use seed::doc::{Problem, TomlDoc};
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
 use seed::registry::{NoParams, Registry, define_node, define_workload};
@@ -49,7 +49,7 @@ impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.record_invocation(0, "nothing", "k", 0);
-            client.record_return(0, seed::event::OpOutcome::Ok, 1, 0);
+            client.record_return(0, record::event::OpOutcome::Ok, 1, 0);
             let Some(samples) = &self.retry_hint_samples else {
                 return std::future::pending().await;
             };

@@ -25,7 +25,6 @@ mod groups;
 mod link;
 mod member;
 mod membership;
-#[doc(hidden)]
 pub mod probe;
 mod producer;
 mod queue;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use host::human::count_with_noun;
 
-use crate::internal::WriterId;
+use crate::audit::WriterId;
 use crate::place::PartitionId;
 pub use consumer::ConsumerEvent;
 pub(crate) use consumer::format_error;
@@ -270,6 +270,16 @@ events! {
     impl {
         fn warns(&self) -> bool {
             matches!(self, BrokerEvent::LogFull { .. })
+        }
+
+        fn meaning(&self) -> Option<host::Meaning<'_>> {
+            let (BrokerEvent::LeaderBegins { place, epoch, isr, .. }
+            | BrokerEvent::IsrChanged { place, epoch, isr, .. }) = self
+            else {
+                return None;
+            };
+            let PartitionId { topic, partition } = place;
+            Some(host::Meaning::InSyncSet { topic, partition: *partition, epoch: *epoch, size: isr.len() })
         }
     }
 }

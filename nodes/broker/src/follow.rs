@@ -36,10 +36,10 @@ use kafka_protocol::messages::{ApiVersionsRequest, FetchRequest};
 use tokio::sync::Notify;
 
 use crate::api::REPLICA_FETCH_CLASS;
+use crate::audit::ReplicaAudit;
 use crate::batch::{self, BatchOrigin, RecordBatch, SizeLimits};
 use crate::channel::BrokerChannel;
 use crate::config::{BrokerSettings, FollowerFsyncMode};
-use crate::internal::ReplicaAudit;
 use crate::place::PartitionId;
 use crate::replica::{Replica, ReplicaContext};
 use crate::wire::{FetchedPartition, ZeroCopyFetchRequest, ZeroCopyFetchResponse, topic_name};

@@ -29,6 +29,7 @@
 //! ```
 
 mod api;
+pub mod audit;
 mod batch;
 mod calibrate;
 mod channel;
@@ -43,8 +44,6 @@ mod follow;
 mod groups;
 mod hot_log;
 mod indexer;
-#[doc(hidden)]
-pub mod internal;
 mod log;
 mod partition;
 mod place;

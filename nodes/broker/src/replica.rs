@@ -15,12 +15,12 @@ use host::{Host, Members, Mono, Mutex, Thread, Work};
 use kafka_protocol::ResponseError;
 use tokio::sync::{Notify, RwLock, RwLockWriteGuard};
 
+use crate::audit::ReplicaAudit;
 use crate::batch::{RecordBatch, SizeLimits};
 use crate::config::BrokerSettings;
 use crate::control::{ControlPlane, MetadataImage, PartitionState, TopicOverrides};
 use crate::event::BrokerEvent as Event;
 use crate::hot_log::HotPathLogger;
-use crate::internal::ReplicaAudit;
 use crate::log::{AppendError, CacheBudget, LogNotification, LogRetentionPolicy, PartitionLog};
 use crate::partition::{EndOffsets, IsrProposal, Partition, PartitionEffects};
 use crate::place::PartitionId;

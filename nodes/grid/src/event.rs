@@ -169,11 +169,16 @@ host::events! {
             self.logger_and_severity().is_some_and(|(_, severity)| severity == Severity::Warn)
         }
 
-        fn lease_change(&self) -> Option<host::internal::LeaseChange> {
+        fn meaning(&self) -> Option<host::Meaning<'_>> {
+            let &GridEvent::LeaseHeld { partition, token, until_ns } = self else { return None };
+            Some(host::Meaning::PartitionLease { partition, token, expiry_ns: until_ns })
+        }
+
+        fn lease_change(&self) -> Option<host::LeaseChange> {
             let GridEvent::LeaseHeld { partition, until_ns, .. } = self else { return None };
             // Counted from the top, so that they differ from the ids of Raft groups.
             let group = u32::MAX - partition;
-            Some(host::internal::LeaseChange { group, expiry_ns: Some(*until_ns) })
+            Some(host::LeaseChange { group, expiry_ns: Some(*until_ns) })
         }
     }
 }

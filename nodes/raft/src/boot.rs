@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use crate::apply::{
     Applier, ReplicaState, SharedReplica, SnapshotSchedule, StateMachine, reserve_restore_memory,
 };
+use crate::audit::RaftAudit;
 use crate::config::{
     CommitNoticeTiming, Config, EmptyDiskVoting, ReadMode, SnapshotBuffering, SnapshotMode,
     SnapshotStaggering, Transport, WalSyncScope,
@@ -22,7 +23,6 @@ use crate::config::{
 use crate::driver::{Driver, DriverInput, PeerOutbound, TickClock};
 use crate::event::RaftEvent;
 use crate::group::RaftGroup;
-use crate::internal::RaftAudit;
 use crate::log::LogStore;
 use crate::mailbox::Mailbox;
 use crate::members::Membership;

@@ -66,13 +66,19 @@ macro_rules! events {
                     matches!(self, RaftEvent::DiskFull { .. } | RaftEvent::DiskHangs { .. })
                 }
 
-                fn lease_change(&self) -> Option<host::internal::LeaseChange> {
+                fn meaning(&self) -> Option<host::Meaning<'_>> {
+                    let is_intended =
+                        matches!(self, RaftEvent::TransferStarted { .. } | RaftEvent::ConfigChanged { .. });
+                    is_intended.then_some(host::Meaning::IntendedChange)
+                }
+
+                fn lease_change(&self) -> Option<host::LeaseChange> {
                     let expiry_ns = match self {
                         RaftEvent::LeaseHeld { until_ns, .. } => Some(*until_ns),
                         RaftEvent::LeaseEnded { .. } => None,
                         _ => return None,
                     };
-                    Some(host::internal::LeaseChange { group: self.group(), expiry_ns })
+                    Some(host::LeaseChange { group: self.group(), expiry_ns })
                 }
 
                 fn role(&self) -> Option<Role> {

@@ -24,28 +24,28 @@ mod wiped_disk;
 
 use std::collections::VecDeque;
 
+use abstention::VoteAbstention;
+use admission::ApplyingBatch;
 use bytes::Bytes;
+use early_send::PreFsyncVoteRequest;
 use host::unit::Ratio;
 use host::{Host, Mono};
+pub(crate) use members::ChangeResponder;
+use members::{PendingMembershipChange, RemovalHandover};
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, StateRole};
+use transfer::LeadershipTransfer;
 
 use crate::ProposeError;
 use crate::apply::{PendingProposal, ProposalResponder};
+use crate::audit::RaftAudit;
 use crate::config::{Config, ReadMode};
 use crate::event::RaftEvent;
-use crate::internal::RaftAudit;
 use crate::lease::{LeaderLease, LeasePromise};
 use crate::log::LogStore;
 use crate::members::Membership;
 use crate::plants::InjectedBugs;
 use crate::responder::Responder;
-use abstention::VoteAbstention;
-use admission::ApplyingBatch;
-use early_send::PreFsyncVoteRequest;
-pub(crate) use members::ChangeResponder;
-use members::{PendingMembershipChange, RemovalHandover};
-use transfer::LeadershipTransfer;
 pub(crate) use transfer::TransferResponder;
 
 /// The callback of a read.

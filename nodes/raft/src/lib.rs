@@ -40,6 +40,7 @@
 //! ```
 
 mod apply;
+pub mod audit;
 mod boot;
 mod chain;
 pub mod config;
@@ -47,8 +48,6 @@ mod driver;
 pub mod event;
 mod format;
 mod group;
-#[doc(hidden)]
-pub mod internal;
 mod lease;
 mod log;
 mod mailbox;

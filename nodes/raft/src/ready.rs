@@ -11,9 +11,9 @@ use raft::Ready;
 use raft::eraftpb::{HardState, Message, MessageType};
 
 use crate::apply::ApplyJob;
+use crate::audit::RaftAudit;
 use crate::driver::{AppendAck, Driver, PendingWalWrite, WalCompletion};
 use crate::event::RaftEvent;
-use crate::internal::RaftAudit;
 use crate::log::{LogPosition, decode_snapshot_position};
 use crate::members::{Membership, is_conf_change};
 use crate::snapshot::file::snapshot_path;

@@ -61,7 +61,6 @@ impl CommandOrigin {
 
 /// The change that a command makes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum WriteAction {
     Put,
     Delete,
@@ -167,7 +166,6 @@ impl LogEntryCommand {
 
 /// The state machine's result for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[doc(hidden)]
 pub enum ApplyResult {
     /// The session was opened.
     SessionOpened,

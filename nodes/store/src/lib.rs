@@ -36,6 +36,7 @@
 //! }
 //! ```
 
+pub mod audit;
 mod batch;
 mod buffers;
 pub mod client;
@@ -44,8 +45,6 @@ pub mod config;
 mod connection;
 mod encoding;
 pub mod event;
-#[doc(hidden)]
-pub mod internal;
 mod machine;
 mod pages;
 mod plants;

@@ -14,8 +14,8 @@ use bytes::{BufMut, BytesMut};
 use raft_driver::rope::LittleEndianReader;
 use raft_driver::{EMPTY_LOG_HASH, extend_chain_hash};
 
+use crate::audit::Row;
 use crate::command::{ApplyResult, CommandOrigin};
-use crate::internal::Row;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SessionRecord {

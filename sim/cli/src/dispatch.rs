@@ -5,10 +5,10 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::commands::{
     calibrate, cause, check_program, compare, crash, diff, explain, incidents, judge, list, man,

@@ -14,7 +14,7 @@
 //! `sim/examples/primary_backup` is a complete example.
 //!
 //! ```no_run
-//! use kernel::registry::Registry;
+//! use seed::registry::Registry;
 //!
 //! let registry = Registry {
 //!     // Add your nodes, workloads, faults, checks, scenarios and profiles here.
@@ -32,38 +32,28 @@ compile_error!(
 );
 
 mod args;
+mod breakpoint;
 mod commands;
 mod dispatch;
 mod help;
-mod reference;
+pub mod reference;
+pub mod render;
 
-/// For this repository's tests. It may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    use clap::CommandFactory;
-    pub use report::reference::markdown::render_pages;
-    pub use report::reference::{Entry, Topic};
+use runner::session::Session;
+use seed::outcome::exit;
+use seed::registry::Registry;
 
-    /// Returns every entry of the reference.
-    pub fn reference_entries(registry: &kernel::registry::Registry) -> Vec<Entry> {
-        let root = crate::dispatch::CommandLine::command();
-        report::reference::entries(registry, crate::reference::command_entries(root, "wavetank"))
-    }
-}
-
-use kernel::outcome::exit;
-use kernel::registry::Registry;
-use kernel::session::Session;
-
-#[doc(hidden)]
-pub use programs::internal::declare_only_builtin_code;
+pub use programs::declare_only_builtin_code;
 
 /// Runs the command line with the components in `registry`, and returns the exit code.
 pub fn main(registry: Registry) -> i32 {
-    let session = Session::new(kernel::run::leak(registry))
+    // `storm` and `crash` start programs whatever the registry has.
+    program_inputs::install();
+    let session = Session::new(seed::run::leak(registry))
         .with_diagnostic_sink(report::progress::print_diagnostic);
-    let child_result =
-        kernel::serve_if_worker(&session).or_else(|| tune::compare::run_if_child_process(&session));
+    let child_result = sweep::worker::serve_if_worker(&session)
+        .or_else(|| study::worker::serve_if_worker(&session))
+        .or_else(|| tune::compare::run_if_child_process(&session));
     let result = match child_result {
         Some(child_result) => child_result.map(|()| exit::OK),
         None => dispatch::main(&session),

@@ -1,9 +1,9 @@
 //! Describes the commands for `explain` and the reference, from the clap definition of `--help`.
 
 use clap::{Arg, Command};
-use report::reference::{Entry, Parameter, Part, Topic};
 
 use crate::help::{EXIT_CODES_HELP, EXTRA_COMMAND_GROUPS, MAIN_COMMAND_GROUPS};
+use crate::render::reference::{Entry, Parameter, Part, Topic};
 
 /// Returns an entry for each visible command of `root`, which is invoked as `program`.
 pub fn command_entries(root: Command, program: &'static str) -> Vec<Entry> {
@@ -66,4 +66,10 @@ fn parameter(argument: &Arg) -> Parameter {
     let defaults = argument.get_default_values().iter().filter(|_| has_default);
     let defaults: Vec<_> = defaults.map(|value| value.to_string_lossy()).collect();
     Parameter::of_argument(argument.to_string(), &choices, defaults.join(" "), &help)
+}
+
+/// Returns every entry of the reference.
+pub fn entries(registry: &seed::registry::Registry) -> Vec<Entry> {
+    let root = <crate::dispatch::CommandLine as clap::CommandFactory>::command();
+    crate::render::reference::entries(registry, command_entries(root, "wavetank"))
 }

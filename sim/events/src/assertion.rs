@@ -4,7 +4,6 @@ use host::{DigestField, DigestInputBuffer};
 
 /// What an assertion requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum AssertionKind {
     /// The condition is never false, and some run evaluates it.
     Always,
@@ -33,7 +32,6 @@ impl AssertionKind {
 
 /// An assertion in a program. Its kind and message identify it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Assertion {
     /// What it requires.
     pub kind: AssertionKind,
@@ -44,7 +42,6 @@ pub struct Assertion {
 }
 
 impl Assertion {
-    #[doc(hidden)]
     pub fn new(kind: AssertionKind, message: String, location: String) -> Assertion {
         Assertion { kind, message, location }
     }
@@ -65,7 +62,6 @@ impl DigestField for Assertion {
 host::events! {
     /// What a program reports about its assertions. The SDKs report only the first true and the first
     /// false evaluation of each in a process.
-    #[non_exhaustive]
     pub enum AssertionEvent: "assertion" {
         /// The program has this assertion, or it is a `sometimes` whose condition is false.
         Declared = "assertion_declared" {

@@ -10,7 +10,6 @@ use judge::recorded::{JepsenEventType, abbreviated_edn};
 
 /// An operation that a client requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Request {
     /// The client's name for the requesting thread; empty if it gave none.
     pub process: String,
@@ -23,7 +22,6 @@ pub struct Request {
     /// Whether it is a Kafka `assign` that rewinds its partitions.
     pub seeks_to_beginning: bool,
     /// Tells the connections of a built-in client apart. One may be stale while another works.
-    #[doc(hidden)]
     pub connection: u64,
 }
 
@@ -91,7 +89,6 @@ fn show(value: &Datum) -> String {
 
 /// An event in a client's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HistoryEvent {
     /// The client starts its command, or a built-in client starts a phase.
     RunStarted {

@@ -2,7 +2,6 @@
 
 /// Where a line comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LogSource {
     /// File descriptor 1.
     Stdout,
@@ -14,7 +13,6 @@ pub enum LogSource {
 
 /// A line of a host's log.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct LogLine<'a> {
     /// The virtual time in nanoseconds.
     pub at_ns: u64,
@@ -31,7 +29,6 @@ pub struct LogLine<'a> {
 }
 
 impl<'a> LogLine<'a> {
-    #[doc(hidden)]
     pub fn new(
         at_ns: u64,
         host: &'a str,

@@ -2,7 +2,7 @@
 //! in the timeline with their virtual time and are hashed into the digest. Internal events are not
 //! included, because the program itself would have to emit them.
 
-use host::internal::PRINTED_PREFIX;
+use host::program::PRINTED_PREFIX;
 
 use crate::names::{signal_name, syscall_name};
 
@@ -90,7 +90,6 @@ fn describe_signal(number: u64) -> String {
 
 host::events! {
     /// An error that a sanitizer compiled into a program has found.
-    #[non_exhaustive]
     pub enum SanitizerEvent: "program" {
         /// A sanitizer has finished printing a report.
         Report = "sanitizer_report" {
@@ -132,7 +131,6 @@ host::events! {
 
 host::events! {
     /// Computation that takes virtual time.
-    #[non_exhaustive]
     pub enum ComputationEvent: "program" {
         /// A thread begins a long computation.
         Begins = "computes" {

@@ -4,7 +4,6 @@ use host::Role;
 
 host::events! {
     /// A change of a program's role, as its output reports it.
-    #[non_exhaustive]
     pub enum RoleEvent: "program" {
         /// The program has started, on a host that can become the leader.
         Started = "role_unknown" {

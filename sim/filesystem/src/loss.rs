@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use host::model_bug;
+use util::model_bug;
 
 use crate::inode::InodeNumber;
 use crate::latent::clip_extents;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use host::model_bug;
+use util::model_bug;
 
 use crate::extents::ExtentList;
 use crate::inode::InodeNumber;

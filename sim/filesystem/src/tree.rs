@@ -6,7 +6,7 @@ use std::ops::{Bound, Index};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use host::model_bug;
+use util::model_bug;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::inode::{Attributes, Body, Dentry, FileType, Inode, InodeNumber, ROOT, Timestamp};

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use seed::internal::Facility;
+use seed::fault::properties::Facility;
 use seed::registry::Registry;
 
 use crate::mode::Mode;

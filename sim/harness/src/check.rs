@@ -3,12 +3,13 @@
 use std::any::TypeId;
 
 use events::HistoryEvent;
+use host::human::format_seconds;
+use record::evidence::{CheckEvidence, NoteKind, RunNote, ViolationKind};
 use seed::check::{
     Check, CheckSettings, CheckView, Conclusion, EventFilter, Finding, ObservedEvent, PropertyKind,
 };
-use seed::evidence::{CheckEvidence, NoteKind, RunNote, ViolationKind};
-use seed::internal::{ServiceEvent, format_seconds};
 use seed::registry::CheckDefinition;
+use seed::service::ServiceEvent;
 
 use crate::unwritten_keys::UnwrittenKeys;
 use crate::weak_history::HistoryShape;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use events::{HistoryEvent, Request};
-use host::internal::FailureCounts;
 use host::{Mutex, NoteKind};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
-use seed::event::OpOutcome;
-use seed::internal::ProbeStage;
+use record::event::OpOutcome;
+use seed::service::ProbeStage;
 use testkit::protocol::{self, Assignment, Call, Completion, Link, Reply, Role};
 use tokio_real::sync::Notify;
+use util::failure_counts::FailureCounts;
 
 use crate::mode::{ClientProcess, RunResult, TestContext};
 use crate::wipe_control::WipeControl;

@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use events::ProgramEvent;
-use host::internal::FailureCounts;
 use host::unit::show_duration;
 use host::{Mutex, NoteKind};
-use seed::internal::{OpenRequest, ProbeStage, ServiceEvent};
+use seed::service::{OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client as EngineClient, ClientFuture, Workload, WorkloadRun};
 use testkit::protocol::Role;
+use util::failure_counts::FailureCounts;
 
 use crate::check::{CHECK, TestEvent};
 use crate::client::{ClientRun, Phase};

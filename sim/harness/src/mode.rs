@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use events::ReplyEvent;
 use host::{Host, Members};
-pub(crate) use runner::internal::CLIENT_START_DELAY as START_DELAY;
-use seed::internal::Facility;
-pub use seed::internal::USE_PROCESSES;
+pub(crate) use runner::default_faults::CLIENT_START_DELAY as START_DELAY;
+use seed::fault::properties::Facility;
 use seed::registry::{BootFn, Definition};
+pub use seed::unsupported::USE_PROCESSES;
 use testkit::protocol::{Assignment, Link};
 use testkit::spec::Spec;
 

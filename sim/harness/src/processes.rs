@@ -11,21 +11,24 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use events::{AssertionEvent, HistoryEvent, ProgramEvent, ReplyEvent, RoleEvent, SanitizerEvent};
+use guest::{Guest, GuestSettings};
 use host::{Host, Members};
-use programs::internal::{ClientSettings, ServerContacts, node_with_controller};
-use programs::{NodeSettings, OutputLine, ProjectSettings, Readiness};
+use programs::{
+    ClientSettings, NodeSettings, OutputLine, ProjectSettings, Readiness, ServerContacts,
+    node_with_controller,
+};
 use runner::error::Error;
-use seed::internal::{Facility, exit_process};
+use seed::fault::properties::Facility;
 use seed::outcome::exit;
+use seed::panics::exit_process;
 use seed::registry::{BootFn, Definition, define_node};
+use test_statics::TestStatics;
 pub use testkit::protocol::SUBCOMMAND;
 use testkit::protocol::{Assignment, Link, ProcessTest, VERSION};
 
 use crate::mode::{ClientProcess, Contact, Mode, RunError, RunResult};
 use crate::names::HostNames;
 use crate::server::ServerBoot;
-use guest::{Guest, GuestSettings};
-use test_statics::TestStatics;
 
 /// A shell's exit codes from this one on mean that a signal has killed the process.
 const SIGNAL_CODE_MIN: i32 = 128;
@@ -186,7 +189,7 @@ impl ClientProcess for Client {
                 Ok(code @ SIGNAL_CODE_MIN..=SIGNAL_CODE_MAX) => {
                     let text =
                         format!("the client was killed by signal {}", code - SIGNAL_CODE_MIN);
-                    seed::internal::raise_panic(text, "")
+                    seed::panics::raise_panic(text, "")
                 }
                 // Even with 0, the rest of the closure and its assertions have not run.
                 Ok(code) => Err(RunError(format!("the process has called `exit({code})`"))),

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::unit::show_duration;
-use runner::internal::{
-    Table, USUAL_FAILOVER, Value, default_faults, fault_during_load, partial_partitions,
+use runner::builder::{Table, Value};
+use runner::default_faults::{
+    USUAL_FAILOVER, default_faults, fault_during_load, partial_partitions,
 };
 use seed::registry::{Definition, Registry};
 use testkit::spec::Spec;

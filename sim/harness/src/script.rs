@@ -87,7 +87,7 @@ impl WorkloadRun for Scripts {
             }
             FINISHED_COUNT.set(FINISHED_COUNT.get() + 1);
             if FINISHED_COUNT.get() == self.0.spec.script_count {
-                seed::internal::pause_created_nodes();
+                seed::created_nodes::pause_created_nodes();
             }
             if result.is_ok() && self.misses_most_faults(engine.host.now().since(started_at)) {
                 let text = "the scripts end before most of the default faults are due; let them \

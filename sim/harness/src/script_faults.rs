@@ -6,8 +6,8 @@ use std::time::Duration;
 use host::Mutex;
 use host::unit::nanos;
 use seed::fault::FaultControl;
-use seed::internal::ScriptedFault;
 use seed::registry::unknown_name_error;
+use seed::scripted::ScriptedFault;
 use testkit::fault::{Fault, FaultFields};
 use testkit::protocol::{Link, Reply, Request};
 

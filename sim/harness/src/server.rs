@@ -51,7 +51,7 @@ impl ServerBoot {
     /// Records that the closure has returned `Ok`. Unless it was asked to stop, the rest of the test
     /// may pass without this host.
     pub fn on_return(&self) {
-        if !seed::internal::is_host_stopping(self.host.name()) {
+        if !seed::run_queries::is_host_stopping(self.host.name()) {
             let text = "a host's closure has returned, which ends its tasks and leaves it down; a \
                         server must await them";
             self.host.note(NoteKind::Warning, text);

@@ -1,7 +1,8 @@
 //! Runs a test as a sweep that ends at its first failure, or replays one of its runs.
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -10,9 +11,9 @@ use runner::error::Error;
 use runner::library::Library;
 use runner::seeds::parse_seed;
 use runner::session::Session;
-use runner::sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
 use seed::outcome::{Outcome, Verdict, exit};
 use seed::registry::Registry;
+use sweep::{ResultsDirectory, Sweep, SweepConfig, SweepEvent, SweepResult};
 use testkit::protocol::TestResult;
 use testkit::spec::{Invocation, Spec};
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use events::{HistoryEvent, Request};
+use host::human::format_seconds;
 use judge::Datum;
 use judge::recorded::JepsenEventType;
 use seed::check::{Finding, ObservedEvent};
-use seed::internal::format_seconds;
 
 enum KeyState {
     Written,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use events::Request;
 use host::Mutex;
 use judge::Datum;
-use seed::internal::ScriptedFault;
+use seed::scripted::ScriptedFault;
 use seed::workload::Client;
 
 use crate::applicable::ALL_FAULTS;

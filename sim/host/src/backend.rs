@@ -289,13 +289,11 @@ pub trait Backend: Send + Sync + 'static {
         remaining
     }
     /// See [`crate::tcp::TcpSocket::may_reset_at_write`].
-    #[doc(hidden)]
     fn may_reset_at_write(&self, conn: ConnId) -> bool {
         let _ = conn;
         false
     }
     /// See [`crate::tcp::TcpSocket::reset_at_write`].
-    #[doc(hidden)]
     fn reset_at_write(&self, conn: ConnId) -> bool {
         let _ = conn;
         false
@@ -307,48 +305,39 @@ pub trait Backend: Send + Sync + 'static {
     /// Sends a datagram without a handshake. The listener at `addr` accepts one unreliable
     /// connection for each host that sends to it. Without a listener, the datagram is lost, and the
     /// result is the time after which an ICMP error arrives, if one does.
-    #[doc(hidden)]
     fn send_datagram(&self, addr: &Addr, class: IoClass, datagram: Chunks) -> Option<Duration> {
         let _ = (addr, class, datagram);
         None
     }
     /// Starts an operation that completes when the wall clock is stepped, or a suspend ends.
-    #[doc(hidden)]
     fn submit_wait_for_clock_jump(&self) -> Ticket {
         self.submit_sleep(Mono::NEVER)
     }
     /// Samples how long a program computes before its next syscall. It is zero without a fault.
-    #[doc(hidden)]
     fn sample_compute_time(&self) -> Duration {
         Duration::ZERO
     }
     /// Like [`Backend::draw_key`], for a stream that is the same in every boot of the host.
-    #[doc(hidden)]
     fn draw_key_for_all_boots(&self, stream: &'static str) -> [u8; 32] {
         self.draw_key(stream, 0)
     }
     /// Whether the host has not been restarted in this run.
-    #[doc(hidden)]
     fn is_first_boot(&self) -> bool {
         true
     }
     /// The scenario's `limits.memory`.
-    #[doc(hidden)]
     fn run_memory_bytes_max(&self) -> Option<u64> {
         None
     }
     /// Ends the run with the class `memory`.
-    #[doc(hidden)]
     fn abort_run_for_memory(&self, why: &str) {
         let _ = why;
     }
     /// Whether the run has been cancelled. It then has no outcome, and long work should end.
-    #[doc(hidden)]
     fn is_run_cancelled(&self) -> bool {
         false
     }
     /// Starts an operation that takes `span` of true time, whatever the host's clock does.
-    #[doc(hidden)]
     fn submit_delay(&self, span: Duration) -> Ticket {
         self.submit_sleep(self.now() + span)
     }
@@ -372,12 +361,10 @@ pub trait Backend: Send + Sync + 'static {
         let _ = (kind, text);
     }
     /// Adds a note of the kind [`NoteKind::Refusal`].
-    #[doc(hidden)]
     fn note_refusal(&self, refusal: Refusal) {
         self.note(NoteKind::Refusal, &refusal.to_string());
     }
     /// Whether the host has just met a full disk, after which it will be restarted.
-    #[doc(hidden)]
     fn may_give_up_on_full_disk(&self) -> bool {
         false
     }
@@ -411,45 +398,37 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
     /// See [`crate::Host::set_thread_inspector`].
-    #[doc(hidden)]
-    fn set_thread_inspector(&self, inspector: crate::internal::ThreadInspector) {
+    fn set_thread_inspector(&self, inspector: crate::simulated::ThreadInspector) {
         drop(inspector);
     }
     /// `None` on a real machine.
-    #[doc(hidden)]
-    fn name_service(&self) -> Option<&dyn crate::internal::addresses::NameService> {
+    fn name_service(&self) -> Option<&dyn crate::simulated::addresses::NameService> {
         None
     }
     /// `None` on a real machine.
-    #[doc(hidden)]
-    fn supervision(&self) -> Option<&dyn crate::internal::services::Supervision> {
+    fn supervision(&self) -> Option<&dyn crate::simulated::services::Supervision> {
         None
     }
     /// `None` on a real machine, and on the host of a client, whose computation is not under test.
-    #[doc(hidden)]
-    fn computation(&self) -> Option<&dyn crate::internal::computation::ComputationService> {
+    fn computation(&self) -> Option<&dyn crate::simulated::computation::ComputationService> {
         None
     }
     /// Completes once one of the host's cores has run the thread `name` of a program for `cost`. Threads
     /// that compute concurrently need different `lane`s, which are numbered from 0.
-    #[doc(hidden)]
     fn submit_computation(&self, lane: u16, name: &str, cost: Duration) -> Ticket {
         let _ = (lane, name);
         self.submit_delay(cost)
     }
     /// Whether the run waits for this host to report that it is ready.
-    #[doc(hidden)]
     fn is_readiness_awaited(&self) -> bool {
         false
     }
-    /// See [`crate::internal::isolation`].
-    #[doc(hidden)]
-    fn isolation(&self) -> Option<crate::internal::Isolation> {
+    /// See [`crate::simulated::isolation`].
+    fn isolation(&self) -> Option<crate::simulated::Isolation> {
         None
     }
     /// Adds to the series of the run. It does not affect the run.
-    #[doc(hidden)]
-    fn report_usage(&self, usage: crate::internal::Usage) {
+    fn report_usage(&self, usage: crate::simulated::Usage) {
         let _ = usage;
     }
     /// The virtual time of the run, if one is in progress.

@@ -28,6 +28,24 @@ pub enum EventWeight {
     Story,
 }
 
+/// A fact that the checks of any system can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Meaning<'a> {
+    /// The leader or the members change on request, so an election is no failure.
+    IntendedChange,
+    /// In `epoch`, the in-sync set of a topic's partition has `size` replicas.
+    InSyncSet { topic: &'a Arc<str>, partition: u32, epoch: i32, size: usize },
+    /// The host holds the lease of `partition` under a fencing `token`, until its monotonic clock
+    /// reaches `expiry_ns`.
+    PartitionLease { partition: u32, token: u64, expiry_ns: u64 },
+    /// A client has queued this many writes.
+    WritesQueued(u64),
+    /// A client has dropped this many queued writes unsent, because a shrunk plan omits them.
+    WritesOmitted(u64),
+}
+
 /// An event that a node emits.
 pub trait Event: Any + Debug {
     /// The subsystem that emits the event: `raft`, `store`.
@@ -56,8 +74,12 @@ pub trait Event: Any + Debug {
         false
     }
     /// How the event changes a lease. Either all events of a name do that, or none does.
-    #[doc(hidden)]
-    fn lease_change(&self) -> Option<crate::internal::LeaseChange> {
+    fn lease_change(&self) -> Option<crate::LeaseChange> {
+        None
+    }
+    /// What the event means to checks that do not know its type. Either all events of a name have a
+    /// meaning, or none has.
+    fn meaning(&self) -> Option<Meaning<'_>> {
         None
     }
     /// The line of output that the event reports, which fault triggers can match.
@@ -211,4 +233,13 @@ macro_rules! events {
     };
     (@note $facts:ident $field:ident) => { $crate::DigestField::note($field, $facts) };
     (@note $facts:ident $field:ident untold) => {};
+}
+
+/// A change to a lease of the host that emits an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseChange {
+    /// Tells apart the leases that a host may hold concurrently.
+    pub group: u32,
+    /// When it expires on the host's monotonic clock, or `None` if the host has released it.
+    pub expiry_ns: Option<u64>,
 }

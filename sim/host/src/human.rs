@@ -76,6 +76,11 @@ pub fn format_significant(value: f64, digits: usize) -> String {
     if decimals == 0 { text } else { text.trim_end_matches('0').trim_end_matches('.').to_string() }
 }
 
+/// Formats a virtual time for a message, as `2.301 s`.
+pub fn format_seconds(ns: u64) -> String {
+    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -39,34 +39,29 @@
 //! }
 //! ```
 
+#![warn(missing_docs)]
+
 pub mod backend;
 mod calibration;
 mod chunks;
 mod clock;
-pub mod conformance;
 pub mod crc;
 mod disk;
-pub mod doc;
 mod event;
-#[doc(hidden)]
 pub mod human;
-#[doc(hidden)]
-pub mod internal;
 mod lock;
 mod members;
 mod memory;
 mod net;
 mod note;
 mod pattern;
-mod plants;
-mod problem;
+pub mod plants;
 pub mod program;
 pub mod real;
 mod rng;
 pub mod settings;
-pub mod statistics;
+pub mod simulated;
 pub mod tcp;
-pub mod text;
 mod thread;
 pub mod unit;
 
@@ -80,7 +75,7 @@ pub use calibration::{BenchmarkFn, Microbenchmark};
 pub use chunks::Chunks;
 pub use clock::{Alarm, Clock, Mono, Wall};
 pub use disk::{Disk, File, is_disk_full};
-pub use event::{DigestField, DigestInputBuffer, Event, EventWeight, Role};
+pub use event::{DigestField, DigestInputBuffer, Event, EventWeight, LeaseChange, Meaning, Role};
 pub use lock::Mutex;
 pub use members::{Member, Members};
 pub use memory::{Memory, Reservation};
@@ -224,8 +219,7 @@ impl Host {
     }
 
     /// Lets the simulator list this host's blocked threads when it reports a liveness failure.
-    #[doc(hidden)]
-    pub fn set_thread_inspector(&self, inspector: internal::ThreadInspector) {
+    pub fn set_thread_inspector(&self, inspector: simulated::ThreadInspector) {
         self.backend.set_thread_inspector(inspector);
     }
 
@@ -236,13 +230,11 @@ impl Host {
     }
 
     /// The backend, for adapters that poll its requests themselves.
-    #[doc(hidden)]
     pub fn raw_backend(&self) -> &Arc<dyn Backend> {
         &self.backend
     }
 
     /// Completes after `span` of true time, which no clock fault changes.
-    #[doc(hidden)]
     pub fn true_delay(&self, span: Duration) -> OpFuture {
         OpFuture::from_ticket(self.backend.clone(), self.backend.submit_delay(span))
     }

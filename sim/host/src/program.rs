@@ -52,3 +52,68 @@ crate::events! {
         } => Story, "is unhealthy: its check {why}";
     }
 }
+
+/// What precedes a line of a program's output in the text of its `printed` event.
+pub const PRINTED_PREFIX: &str = "prints: ";
+
+/// The kind of [`Work`](crate::Work) that counts the syscalls of programs, one byte for each.
+pub const SYSCALL_WORK: &str = "system_calls";
+
+/// A frame of a program's backtrace, with as much as its executable tells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum StackFrame {
+    /// From the debug information.
+    Source { function: String, file: String, line: u32 },
+    /// From the symbol table.
+    Symbol { function: String, binary: String },
+    /// An address, relative to its binary if it is in one.
+    Address(String),
+}
+
+impl std::fmt::Display for StackFrame {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            StackFrame::Source { function, file, line } => write!(f, "{function} at {file}:{line}"),
+            StackFrame::Symbol { function, binary } => write!(f, "{function} in {binary}"),
+            StackFrame::Address(address) => f.write_str(address),
+        }
+    }
+}
+
+/// The error of a node whose program exited without being asked to.
+#[derive(Clone, Debug)]
+pub struct ProgramExit {
+    /// The command that exited, as the subject of a sentence, unless it is the server itself.
+    pub helper: Option<String>,
+    /// The exit code, as a shell reports it.
+    pub code: i32,
+    /// The name of the signal that killed it.
+    pub signal: Option<String>,
+    /// Its backtrace at that signal, if one was taken.
+    pub frames: Vec<StackFrame>,
+    /// The last line that it printed.
+    pub last_line: String,
+    /// Whether the program chose to exit, so that its last line probably says why.
+    pub is_deliberate: bool,
+    /// Whether a fatal signal or a panic caused the exit. No restart policy excuses that.
+    pub is_crash: bool,
+}
+
+impl ProgramExit {
+    /// The code and the signal as one word, such as `139/SIGSEGV`.
+    pub fn status(&self) -> String {
+        let code = self.code;
+        self.signal.as_ref().map_or(code.to_string(), |signal| format!("{code}/{signal}"))
+    }
+}
+
+impl std::fmt::Display for ProgramExit {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let subject = self.helper.as_deref().unwrap_or("the program");
+        let colon = if self.last_line.is_empty() { "" } else { ": " };
+        write!(formatter, "{subject} exited with {}{colon}{}", self.status(), self.last_line)
+    }
+}
+
+impl std::error::Error for ProgramExit {}

@@ -1,5 +1,5 @@
 //! The real backend: a host built on tokio and the operating system. It also compiles in simulation
-//! builds, because the [`crate::conformance`] suite compares the simulated backend with it.
+//! builds, because the [`conformance`] suite compares the simulated backend with it.
 //!
 //! Each named thread is an OS thread with a single-threaded runtime, so a task that occupies its
 //! thread automatically excludes the others. `Op::Hold` therefore completes immediately, and the
@@ -53,7 +53,6 @@ use builder::NetLimits;
 pub use builder::{ListenerLimits, MachineBuilder};
 use clock::SinceBootClocks;
 use disk::DiskBackend;
-#[doc(hidden)]
 pub use file_lock::FileLock;
 use memory::MemoryReservations;
 use net::NetBackend;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::backend::{Backend, CloseMode, ConnId, OpFuture};
-use crate::internal::nagle::Coalescing;
 use crate::net::expect_conn;
+use crate::simulated::nagle::Coalescing;
 use crate::{Addr, Conn, Listener, Net};
 
 /// The timing of keepalive probes. Source: tcp(7).
@@ -46,10 +46,8 @@ pub enum TcpSetting {
     /// The most bytes that the peer may send ahead of `recv`, if that is less than the link's window.
     ReceiveWindow(u64),
     /// When partial segments wait for more data.
-    #[doc(hidden)]
     Coalescing(Coalescing),
     /// `TCP_QUICKACK`.
-    #[doc(hidden)]
     QuickAck,
 }
 
@@ -83,13 +81,11 @@ impl TcpSocket {
     }
 
     /// Whether [`Self::reset_at_write`] can return `true` now.
-    #[doc(hidden)]
     pub fn may_reset_at_write(&self) -> bool {
         self.backend.may_reset_at_write(self.id)
     }
 
     /// Lets a fault reset the connection just before a write, and returns whether one did.
-    #[doc(hidden)]
     pub fn reset_at_write(&self) -> bool {
         self.backend.reset_at_write(self.id)
     }

@@ -42,22 +42,17 @@ mod search;
 mod tried;
 mod ways;
 
-/// What only Wavetank's own crates need. It may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::exact_json::parse_json;
-    pub use crate::recorded::error::JudgeError;
-    pub use crate::recorded::report::judge_recording;
-}
-
 pub use account::{ViolationDetails, explain_violation, explaining_ops};
 pub use datum::Datum;
+pub use exact_json::parse_json;
 pub use history::{Action, Op, Status, Subhistory, prefix};
 pub use judgement::{
     Decision, Failure, History, HistoryOps, Judgement, Ruling, decide, decide_all,
     find_linearization,
 };
 pub use line::parse;
+pub use recorded::error::JudgeError;
+pub use recorded::report::judge_recording;
 
 /// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;

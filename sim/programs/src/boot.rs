@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use host::internal::causes::{self, Resumption};
-use host::internal::{SYSCALL_WORK, StackFrame};
+use host::program::{SYSCALL_WORK, StackFrame};
+use host::simulated::causes::{self, Resumption};
 use host::{Host, Work};
 use send_wrapper::SendWrapper;
 

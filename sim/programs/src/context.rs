@@ -6,7 +6,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use host::internal::Refusal;
+use host::simulated::Refusal;
 
 use crate::abi::{ClockId, Errno, Fd, PAGE_BYTES, SysResult};
 use crate::fd::{FileKind, OpenFile};
@@ -98,7 +98,7 @@ impl Context {
         let call = format!("{what} = {errno}");
         let refusal = Refusal { program, call, errno: errno.to_string(), changes_real_file };
         tracing::debug!("refused for {refusal}");
-        host::internal::note_refusal(&self.machine.host, refusal);
+        host::simulated::note_refusal(&self.machine.host, refusal);
         errno
     }
 

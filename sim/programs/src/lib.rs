@@ -66,7 +66,7 @@ mod controller;
 mod debug;
 mod fd;
 mod files_read;
-mod inspect;
+pub mod inspect;
 mod launch;
 mod machine;
 mod net;
@@ -88,38 +88,32 @@ use std::sync::Arc;
 use host::Members;
 
 pub use boot::{run, run_with_listener};
+pub use controller::Controller;
 pub use debug::{DebugOptions, GdbOptions, GdbStop, GdbTarget, LogLine, LogSink, LogSource};
 pub use events::{
     Assertion, AssertionEvent, AssertionKind, HistoryEvent, PartialLineEvent, ProgramEvent,
     Request, RoleEvent, SanitizerEvent,
 };
+pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 pub use fd::{Listener, OutputLine};
+pub use files_read::{FileAccess, file_accesses_after};
+pub use images::{Image, ImageConfig, NodeKind};
 pub use inspect::{Gap, Report, inspect, replay_risks};
+pub use launch::search_path::find_user_command;
+pub use launch::{ClientSettings, ImageSettings, escape_option, is_omitted};
 pub use launch::{Launch, ProjectSettings, find, find_in};
+pub use net::contacts::{ServerContacts, ServerWait};
+pub use node::node_with_controller;
 pub use node::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
     initial_file_contents, node, node_in_project, validate_node_settings,
 };
 pub use syscall::table::markdown as syscall_table;
-
-/// What only Wavetank's own crates use. It may change in any version.
-#[doc(hidden)]
-pub mod internal {
-    pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
-    pub use images::{Image, ImageConfig, NodeKind};
-
-    pub use crate::controller::Controller;
-    pub use crate::files_read::{FileAccess, file_accesses_after};
-    pub use crate::launch::search_path::find_user_command;
-    pub use crate::launch::{ClientSettings, ImageSettings, escape_option, is_omitted};
-    pub use crate::net::contacts::{ServerContacts, ServerWait};
-    pub use crate::node::node_with_controller;
-    pub use crate::test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
-    pub use crate::tracer::affinity::declare_only_builtin_code;
-    pub use crate::tracer::instructions::cpu_name;
-    pub use crate::tracer::preflight::check_machine;
-    pub use crate::tracer::real_memory::limit_memory_of_programs;
-}
+pub use test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};
+pub use tracer::affinity::declare_only_builtin_code;
+pub use tracer::instructions::cpu_name;
+pub use tracer::preflight::check_machine;
+pub use tracer::real_memory::limit_memory_of_programs;
 
 /// A callback for each line that a program prints. Returns `true` to keep the line out of the
 /// timeline.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use host::internal::{Usage, causes};
+use host::simulated::{Usage, causes};
 
 use crate::machine::Machine;
 use crate::tracer::real_memory;

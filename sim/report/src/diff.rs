@@ -1,10 +1,10 @@
 //! The output of `diff`: the first entry that differs, and then, for each host, the last entries
 //! that both runs share and how each run continues. Of two seeds, also how their latencies differ.
 
-use kernel::diff::DiffResult;
-use kernel::digest::DigestEntry;
-use kernel::trace_file::TraceLine;
-use kernel::verify::{DivergencePoint, HostDivergence};
+use explain::diff::DiffResult;
+use explain::trace_file::TraceLine;
+use explain::verify::{DivergencePoint, HostDivergence};
+use record::digest::DigestEntry;
 use serde::Serialize;
 
 use crate::run::labels::HostLabels;
@@ -107,7 +107,7 @@ fn host_divergence_json(divergence_point: &HostDivergence) -> HostDivergenceJson
 /// The result as one line of JSON. `a` and `b` name the two runs.
 pub fn render_json([a, b]: [&str; 2], result: &DiffResult) -> String {
     let divergence_point = result.divergence.as_ref();
-    kernel::json::to_json_line(&DiffJson {
+    runner::json::to_json_line(&DiffJson {
         a,
         b,
         same: divergence_point.is_none(),

@@ -5,9 +5,9 @@
 //! Metrics and checks are described where they are declared.
 
 /// A term and its definition.
-pub(crate) type GlossaryEntry = (&'static str, &'static str);
+pub type GlossaryEntry = (&'static str, &'static str);
 
-pub(crate) const VERDICT_TERMS: &[GlossaryEntry] = &[
+pub const VERDICT_TERMS: &[GlossaryEntry] = &[
     ("pass", "No check failed, and the run tested something. Exit code 0."),
     (
         "fail",
@@ -44,7 +44,7 @@ pub(crate) const VERDICT_TERMS: &[GlossaryEntry] = &[
     ),
 ];
 
-pub(crate) const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
+pub const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
     ("safety", "An invariant (an `always` check) was violated. Exit code 1."),
     (
         "liveness",
@@ -68,7 +68,7 @@ pub(crate) const FAILURE_CLASS_TERMS: &[GlossaryEntry] = &[
     ("died", "The worker process died while running the seed, on both attempts. Exit code 8."),
 ];
 
-pub(crate) const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
+pub const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
     ("late", "The load phase or the run ended before the fault was due."),
     ("no_event", "The event that triggers the fault did not occur, or did not occur often enough."),
     (
@@ -85,7 +85,7 @@ pub(crate) const NO_EFFECT_REASON_TERMS: &[GlossaryEntry] = &[
     ("unmet", "The fault fired, but there was no activity for it to affect."),
 ];
 
-pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
+pub const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
     ("fails", "The plan still fails in the same way: the bug is not fixed. This fails the sweep."),
     (
         "fails_otherwise",
@@ -117,7 +117,7 @@ pub(crate) const PLAN_STATUS_TERMS: &[GlossaryEntry] = &[
 ];
 
 #[rustfmt::skip]
-pub(crate) const HEADING_TERMS: &[GlossaryEntry] = &[
+pub const HEADING_TERMS: &[GlossaryEntry] = &[
     // Runs.
     ("symptoms", "The symptoms listed under [shows], each with its measured value and whether it was present."),
     ("plan", "The faults that fired: time, kind, hosts, trigger, duration and parameters."),
@@ -246,10 +246,10 @@ const fn bytes_eq(a: &[u8], b: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kernel::outcome::{FailureClass, NoEffectReason, Verdict};
+    use seed::outcome::{FailureClass, NoEffectReason, Verdict};
 
     use super::*;
-    use kernel::saved_plans::PlanReplayStatus;
+    use explain::saved_plans::PlanReplayStatus;
 
     #[test]
     fn verdicts_classes_and_reasons_are_explained() {

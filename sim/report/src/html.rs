@@ -5,18 +5,13 @@
 //! Chart data is embedded as JSON, and scripts insert it with `textContent`. Scripts and styles are
 //! plain JavaScript and CSS files, which are inlined unchanged.
 
-#[cfg(feature = "full")]
 mod chart;
-#[cfg(feature = "full")]
 mod line_chart;
 mod markup;
 mod page;
 
-#[cfg(feature = "full")]
 pub(crate) use chart::with_chart_assets;
-#[cfg(feature = "full")]
 pub use chart::{render_heat_map, render_scatter_plot};
-#[cfg(feature = "full")]
 pub use line_chart::{LineChart, LinePanel};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};

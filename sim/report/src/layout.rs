@@ -7,14 +7,13 @@
 use std::path::Path;
 
 use host::unit::{parse_duration, parse_size};
+use runner::error::Error;
+use runner::files::write_atomically;
 
 use crate::chart::scatter::ScatterPlot;
-use crate::html;
-use crate::html::{Html, HtmlPage, VerdictSeverity};
+use crate::html::{self, Html, HtmlPage, VerdictSeverity};
 use crate::table::{render_table, wrap_text};
 use crate::terminal::{ColourMode, print_stderr};
-use kernel::error::Error;
-use kernel::files::write_atomically;
 
 /// The width at which paragraphs wrap, in characters.
 const WRAP_WIDTH: usize = 110;

@@ -44,7 +44,7 @@ pub struct ProgressLine {
     /// The plural name of the counted items, such as "seeds".
     item_noun: &'static str,
     total: u64,
-    pub(crate) started_at: Instant,
+    pub started_at: Instant,
     last_drawn: Instant,
     min_interval: Duration,
     is_terminal: bool,

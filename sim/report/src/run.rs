@@ -1,13 +1,9 @@
 //! Reports of a single run.
 
-#[cfg(feature = "full")]
-pub mod breakpoint;
-pub(crate) mod curves;
-pub(crate) mod death;
+pub mod curves;
+pub mod death;
 mod faults;
 pub mod files;
-#[cfg(feature = "full")]
-pub mod gdb;
 mod html;
 pub(crate) mod idle;
 pub mod labels;
@@ -17,5 +13,5 @@ pub mod progress;
 mod record;
 mod relevance;
 pub mod text;
-pub(crate) mod timeline;
+pub mod timeline;
 pub mod why;

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use explain::replay::SavedPlan;
+use explain::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
 use host::human::count_with_noun;
-use host::text::shell_quote;
-use kernel::check::FinalFault;
-use kernel::error::Error;
-use kernel::outcome::{FailureClass, Outcome};
-use kernel::plan::{FiredFault, LatencyJitterMode, Timing};
-use kernel::replay::SavedPlan;
-use kernel::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
+use runner::error::Error;
+use seed::check::FinalFault;
+use seed::outcome::{FailureClass, Outcome};
+use seed::plan::{FiredFault, LatencyJitterMode, Timing};
 use serde::Serialize;
+use util::shell::shell_quote;
 
 use crate::run::labels::HostLabels;
 use crate::run::text::{fault_table_cells, verdict_label};
@@ -236,7 +236,7 @@ pub fn render_json(
         ops: step.size_after.ops,
         runs: step.runs_so_far,
     });
-    kernel::json::to_json_line(&ShrinkJson {
+    runner::json::to_json_line(&ShrinkJson {
         scenario: &result.scenario.name,
         seed: result.seed,
         check: &result.failure.check,

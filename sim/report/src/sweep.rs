@@ -1,4 +1,4 @@
-//! Reports of a sweep, each rendered from a [`SweepResult`](kernel::sweep::SweepResult): `summary`
+//! Reports of a sweep, each rendered from a [`SweepResult`](sweep::SweepResult): `summary`
 //! for the terminal, `json`, `html`, and `findings` for CI jobs, which has one module per format.
 
 mod baseline;

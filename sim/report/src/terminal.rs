@@ -9,8 +9,8 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
-use kernel::error::{Error, worst_exit_code};
-use kernel::outcome::exit;
+use runner::error::{Error, worst_exit_code};
+use seed::outcome::exit;
 
 /// The exit code of the last error that [`defer_error`] has printed.
 static DEFERRED_EXIT_CODE: AtomicI32 = AtomicI32::new(exit::OK);
@@ -36,7 +36,7 @@ pub(crate) fn stream_to_stdout(text: &str) {
     const KILLED_BY_SIGPIPE: i32 = 128 + 13;
     print_stdout(text);
     if HAS_STDOUT_FAILED.load(Ordering::Relaxed) && final_exit_code(exit::OK) == exit::OK {
-        kernel::internal::exit_process(KILLED_BY_SIGPIPE);
+        seed::panics::exit_process(KILLED_BY_SIGPIPE);
     }
 }
 

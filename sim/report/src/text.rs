@@ -1,12 +1,12 @@
 //! Formats numbers, quantities and times for display.
 
 pub use host::human::{count_with_noun, format_thousands};
-pub use kernel::text::truncate_with_ellipsis;
+pub use runner::text::truncate_with_ellipsis;
 
 /// Rewrites exact quantities in `text`, such as `67101609ns`, in larger units: times with three
 /// decimals in `ms` or `us`, and sizes with three significant digits. Use it only for display, never
 /// for values that are replayed.
-pub(crate) fn humanise_units(text: &str) -> String {
+pub fn humanise_units(text: &str) -> String {
     let word = |word: &str| {
         let (head, comma) = word.strip_suffix(',').map_or((word, ""), |head| (head, ","));
         let number = |unit: &str| head.strip_suffix(unit)?.parse::<u64>().ok();
@@ -39,7 +39,7 @@ pub fn format_virtual_time(ns: u64) -> String {
 }
 
 /// Formats nanoseconds as `20.301305`: seconds as one word, which flags accept as a time.
-pub(crate) fn format_instant(ns: u64) -> String {
+pub fn format_instant(ns: u64) -> String {
     format!("{}.{:06}", ns / 1_000_000_000, ns / 1_000 % 1_000_000)
 }
 
@@ -51,6 +51,20 @@ pub fn format_quantity(value: f64, unit: &str) -> String {
         "bytes" => host::human::format_bytes(value.round() as u64),
         "1/s" => format!("{}/s", format_thousands(host::human::format_significant(value, 3))),
         _ => format!("{value}"),
+    }
+}
+
+/// Formats a number with three significant digits and no unit. A number that rounds to zero has no
+/// sign.
+pub fn format_significant(value: f64) -> String {
+    let magnitude = value.abs();
+    match magnitude {
+        0.0 => "0".to_string(),
+        _ if magnitude < 0.0005 => "0.000".to_string(),
+        _ if magnitude >= 99.95 => format!("{value:.0}"),
+        _ if magnitude >= 9.995 => format!("{value:.1}"),
+        _ if magnitude >= 0.9995 => format!("{value:.2}"),
+        _ => format!("{value:.3}"),
     }
 }
 

@@ -1,9 +1,9 @@
 //! The output of `verify`: one line per seed, and where its runs diverge if they do.
 
-use host::text::shell_quote;
-use kernel::changes::RunOverrides;
-use kernel::verify::{Divergence, RerunMismatch, VerifyResult};
+use explain::verify::{Divergence, RerunMismatch, VerifyResult};
+use runner::changes::RunOverrides;
 use serde::Serialize;
+use util::shell::shell_quote;
 
 use crate::diff;
 use crate::terminal::ColourMode;
@@ -54,7 +54,7 @@ pub fn render_json(result: &VerifyResult) -> String {
         events: u64,
         difference: Option<String>,
     }
-    kernel::json::to_json_line(&VerifyJson {
+    runner::json::to_json_line(&VerifyJson {
         scenario: &result.scenario,
         seed: result.seed,
         same: result.mismatch.is_none(),
@@ -80,7 +80,6 @@ fn describe_mismatch(mismatch: &RerunMismatch) -> String {
             "a run in this process (A) and one in a perturbed process (B)",
             runs,
         ),
-        other => format!("{other:?}"),
     };
     text + UNSEEDED_TOKIO_HINT
 }

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use kernel::error::Error;
-use kernel::session::Session;
-use kernel::sweep::batch::{self, BatchProgress, ScenarioRuns, ScenarioSeeds};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::{ProgressLine, run_with_progress_updates};
+use runner::error::Error;
+use runner::session::Session;
+use sweep::batch::{self, BatchProgress, ScenarioRuns, ScenarioSeeds};
 
 /// Runs each order (a scenario and its seeds) on `jobs` worker processes. Returns `None` if
 /// interrupted.

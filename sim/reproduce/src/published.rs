@@ -2,7 +2,7 @@
 //!
 //! A row is one figure in a report. A scenario *claims* a row with a `[[claim]]` table. Each
 //! scenario that claims a row, or that a row refers to, runs with its `claim_seeds`, and the rows
-//! are scored as [`kernel::claims::accept`] defines. All claims are validated before the first run:
+//! are scored as [`runner::claims::accept`] defines. All claims are validated before the first run:
 //! for example, a constant that was fitted on a nonexistent row is a data error.
 //!
 //! A row outside its interval, or an order that does not hold, is a result and not a failure. Only

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use host::settings::Setting;
-use seed::internal::Aim;
+use seed::aim::Aim;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
@@ -18,9 +18,9 @@ pub const AIM_KEY: &str = "aim";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct AimedRun {
-    pub(crate) seed: u64,
+    pub seed: u64,
     /// Never empty.
-    pub(crate) aim: Aim,
+    pub aim: Aim,
 }
 
 impl AimedRun {

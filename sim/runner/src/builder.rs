@@ -7,11 +7,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use host::internal::{add_table, quote_in_setting};
+use config::doc::{LocatedValue, RawValue, TomlDoc, add_table};
 use host::unit::{DurationRange, Size, show_duration, show_duration_range, show_size};
-use seed::doc::{LocatedValue, RawValue, TomlDoc};
 use toml::de::{DeTable, DeValue};
 use toml_writer::{ToTomlKey, ToTomlValue};
+use util::shell::quote_in_setting;
 
 /// The value of a key. Quantities become text here, because nodes, workloads and faults declare their
 /// own settings, and parse them.
@@ -296,7 +296,7 @@ impl Table {
 }
 
 /// The text of [`Value::words`].
-pub(crate) fn join_words(words: impl IntoIterator<Item: AsRef<str>>) -> String {
+pub fn join_words(words: impl IntoIterator<Item: AsRef<str>>) -> String {
     words.into_iter().map(|word| quote_in_setting(word.as_ref())).collect::<Vec<_>>().join(" ")
 }
 

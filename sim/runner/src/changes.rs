@@ -4,16 +4,15 @@
 
 use std::path::PathBuf;
 
-use host::text::shell_quote;
+use config::doc::{SettingsReader, TomlDoc};
 use seed::branch::Branch;
-use seed::doc::{SettingsReader, TomlDoc};
 use seed::plan::ExpectedOutcome;
+use util::shell::shell_quote;
 
 use crate::error::Error;
 
 /// The command-line options, besides the seed, that change a run.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct RunOverrides {
     /// Scenario keys with their new values (`--set`).
     pub settings: Vec<(String, String)>,
@@ -49,7 +48,7 @@ impl RunOverrides {
         else {
             return;
         };
-        let Ok(text) = host::text::read_text_file(path) else { return };
+        let Ok(text) = config::text::read_text_file(path) else { return };
         let Ok(doc) = TomlDoc::parse(&path.display().to_string(), &text, "") else { return };
         let mut reader = SettingsReader::new(&doc);
         for (name, given) in [("plants", &mut self.injected_bugs), ("mute", &mut self.muted_checks)]
@@ -138,7 +137,7 @@ pub fn parse_setting(text: &str) -> Result<(String, String), String> {
 }
 
 /// Splits `KEY=VALUE`.
-pub(crate) fn split_setting(set: &str) -> Option<(String, String)> {
+pub fn split_setting(set: &str) -> Option<(String, String)> {
     set.split_once('=').map(|(key, value)| (key.to_string(), value.to_string()))
 }
 

@@ -3,15 +3,15 @@
 
 use std::path::{Path, PathBuf};
 
-use seed::doc::EffectiveSetting;
-use seed::internal::{MeasuredCosts, StoredCosts};
+use config::doc::EffectiveSetting;
+use seed::costs::{MeasuredCosts, StoredCosts};
 use seed::outcome::exit;
 use seed::scenario::Scenario;
 
 use crate::aimed_run::AIM_KEY;
 use crate::changes::RunOverrides;
 use crate::error::Error;
-use crate::external_programs::external_programs_hash;
+use crate::external_programs::support;
 use crate::files::{prepare_output_path, relative_to_cwd, sanitise_file_name, write_atomically};
 use crate::hash::{scenario_digest, short_hash};
 use crate::stored_text;
@@ -24,12 +24,12 @@ pub const COSTS_KEY: &str = "costs";
 fn inputs_hash(scenario: &Scenario) -> String {
     let is_input =
         |key: &str| ![AIM_KEY, COSTS_KEY, "settle"].contains(&key) && !key.starts_with("check.");
-    let programs = external_programs_hash(scenario).unwrap_or_default();
+    let programs = support().programs_hash(scenario).unwrap_or_default();
     short_hash((scenario_digest(scenario, is_input).hex() + &programs).as_bytes())
 }
 
 /// The contents of the file for these costs of `scenario`.
-pub(crate) fn to_file_text(scenario: &Scenario, costs: MeasuredCosts) -> String {
+pub fn to_file_text(scenario: &Scenario, costs: MeasuredCosts) -> String {
     StoredCosts { inputs: inputs_hash(scenario), costs }.to_text()
 }
 
@@ -92,19 +92,18 @@ pub fn save_costs_in(
     Ok(Some(path))
 }
 
-pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), Error> {
+pub fn write_file(path: &Path, text: &str) -> Result<(), Error> {
     prepare_output_path(path)?;
     write_atomically(path, text)
 }
 
 /// Where the directory of a sweep has the costs of its run `number`, if that did not pass.
-pub(crate) fn path_in_sweep(directory: &Path, number: u64) -> PathBuf {
+pub fn path_in_sweep(directory: &Path, number: u64) -> PathBuf {
     directory.join("costs").join(format!("{number}.costs"))
 }
 
 impl RunOverrides {
     /// These changes, with the costs in `file` if there is one.
-    #[doc(hidden)]
     pub fn with_costs(&self, file: Option<&Path>) -> RunOverrides {
         let mut overrides = self.clone();
         if let Some(file) = file {

@@ -15,14 +15,12 @@ pub const CLIENT_START_DELAY: Duration = Duration::from_secs(1);
 pub const USUAL_FAILOVER: Duration = Duration::from_millis(250);
 
 /// When a storm's faults fire, and how long they last.
-#[cfg(feature = "full")]
-pub(crate) struct FaultTimes {
+pub struct FaultTimes {
     /// From the first request to the end of the load.
     pub load: Range<Duration>,
     pub failover: Duration,
 }
 
-#[cfg(feature = "full")]
 impl FaultTimes {
     /// The length of the load, in failovers.
     pub fn failovers(&self) -> f64 {
@@ -128,8 +126,7 @@ pub fn partial_partitions(host_count: u64, load_end: Duration, failover: Duratio
 }
 
 /// A server may refuse writes or exit while its disk is full, and may need a restart afterwards.
-#[cfg(feature = "full")]
-pub(crate) fn full_disk(load_end: Duration) -> Table {
+pub fn full_disk(load_end: Duration) -> Table {
     fault_during_load("disk_full", load_end, "100ms..1500ms", "30%")
         .set("leaves", "0B|0B|0B..64KiB")
         .set_all([("may_exit", true), ("then_restart", true)])

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
-use host::text::ReadError;
-use seed::doc::Problem;
+use config::doc::Problem;
+use config::text::ReadError;
 use seed::outcome::exit;
 use seed::run::RunError;
 
@@ -37,7 +37,7 @@ impl Error {
     }
 
     /// Like [`Error::invalid_data`], with the file or directory before the message.
-    pub(crate) fn invalid_at(path: &Path, why: impl fmt::Display) -> Error {
+    pub fn invalid_at(path: &Path, why: impl fmt::Display) -> Error {
         Error::invalid_data(format!("{}: {why}", path.display()))
     }
 

@@ -2,30 +2,30 @@
 //! simulator's build, so a sweep must not resume after a server was rebuilt or a client script
 //! changed.
 
-#[cfg(feature = "full")]
-mod files;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
-#[cfg(feature = "full")]
-use files::file_accesses_after;
-#[cfg(feature = "full")]
-pub(crate) use files::{
-    external_programs_hash, find_user_command, images_and_executables_hash, initial_files_contain,
-    input_mounts, is_hidden_from_programs,
-};
+use config::doc::TomlDoc;
+use host::backend::Attachment;
 use seed::registry::Params;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
+use crate::error::Error;
+use crate::library::LoadError;
+use crate::start_date::certificates::Validity;
+
 /// The command lines that start a node or a client with these `params`.
-fn commands(params: &Params) -> impl Iterator<Item = &str> {
+pub fn commands(params: &Params) -> impl Iterator<Item = &str> {
     ["run", "others"].into_iter().filter_map(|name| params.get(name).map(String::as_str))
 }
 
-fn has_image(params: &Params) -> bool {
+pub fn has_image(params: &Params) -> bool {
     params.get("image").is_some_and(|image| !image.is_empty())
 }
 
-fn has_command(params: &Params) -> bool {
+pub fn has_command(params: &Params) -> bool {
     commands(params).next().is_some() || has_image(params)
 }
 
@@ -56,7 +56,7 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
-/// The serializable form of `programs::internal::FileAccess`, which a build may be without.
+/// The serializable form of `programs::FileAccess`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
@@ -73,44 +73,106 @@ pub type FileAccesses = Vec<(String, Access)>;
 
 /// A position in the list of the accesses that programs have made to real files in this process.
 #[derive(Default)]
-pub(crate) struct FilesReadCursor(usize);
+pub struct FilesReadCursor(usize);
 
 impl FilesReadCursor {
     /// The accesses that this cursor has not returned yet.
-    pub(crate) fn take_new(&mut self) -> FileAccesses {
-        let accesses = file_accesses_after(self.0);
+    pub fn take_new(&mut self) -> FileAccesses {
+        let accesses = support().file_accesses_after(self.0);
         self.0 += accesses.len();
         accesses
     }
 }
 
-/// This build runs no external programs, so no result depends on their files.
-#[cfg(not(feature = "full"))]
-pub(crate) fn external_programs_hash(_: &Scenario) -> Option<String> {
-    None
+/// What many runs need to know about programs. The crate `program-inputs` implements it, so that a test
+/// of Rust code builds neither the tracer nor the readers of images. The defaults are for such a test.
+pub trait ProgramSupport: Sync {
+    /// Fails unless this machine can run programs.
+    fn check_machine(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The features of the real CPU that programs can see.
+    fn cpu_name(&self) -> Option<String> {
+        None
+    }
+
+    /// Limits the real memory of all programs of this process.
+    fn limit_memory(&self, _bytes: u64) {}
+
+    /// Makes a run take the backtrace of a program that crashes.
+    fn backtraces(&self) -> Option<Attachment> {
+        None
+    }
+
+    /// Returns `doc` without `[compose]` and with the values, and the text that each replaced key had.
+    fn resolve_compose(
+        &self,
+        doc: TomlDoc,
+    ) -> Result<(TomlDoc, BTreeMap<String, String>), LoadError> {
+        Ok((doc, BTreeMap::new()))
+    }
+
+    /// Hashes each command's executable and the files that it is given.
+    fn programs_hash(&self, _: &Scenario) -> Option<String> {
+        None
+    }
+
+    /// Identifies the images of the nodes and the clients, and the paths of their executables. Both are
+    /// found before a run starts, so its accesses do not show them.
+    fn images_and_executables_hash(&self, _: &Scenario) -> Option<String> {
+        None
+    }
+
+    /// Whether any file of a new disk contains `text`.
+    fn initial_files_contain(&self, _: &Scenario, _text: &str) -> bool {
+        false
+    }
+
+    /// The certificates in an image, including the files that its command or `words` name.
+    fn certificates_in_image(
+        &self,
+        _image: &str,
+        _directory: &Path,
+        _words: &[String],
+    ) -> Vec<Validity> {
+        Vec::new()
+    }
+
+    /// The accesses of this process's programs to real files, apart from the first `count`.
+    fn file_accesses_after(&self, _count: usize) -> FileAccesses {
+        Vec::new()
+    }
+
+    /// The executable that the user's `PATH` has for the path of an [`Access::Command`].
+    fn find_user_command(&self, _: &Path) -> Option<PathBuf> {
+        None
+    }
+
+    /// Whether copies and bind mounts omit the path, such as the results of another sweep.
+    fn is_hidden_from_programs(&self, _: &Path) -> bool {
+        false
+    }
 }
 
-#[cfg(not(feature = "full"))]
-pub(crate) fn images_and_executables_hash(_: &Scenario) -> Option<String> {
-    None
+/// Like the tracer's limits and its list of files, this belongs to the process.
+static SUPPORT: OnceLock<&'static dyn ProgramSupport> = OnceLock::new();
+
+/// Called wherever a node or a workload that runs programs is defined, so no scenario can have a
+/// program without it.
+pub fn install(support: &'static dyn ProgramSupport) {
+    SUPPORT.get_or_init(|| support);
 }
 
-#[cfg(not(feature = "full"))]
-pub(crate) fn initial_files_contain(_: &Scenario, _: &str) -> bool {
-    false
+pub fn support() -> &'static dyn ProgramSupport {
+    struct NoPrograms;
+
+    impl ProgramSupport for NoPrograms {}
+
+    SUPPORT.get().copied().unwrap_or(&NoPrograms)
 }
 
-#[cfg(not(feature = "full"))]
-fn file_accesses_after(_: usize) -> FileAccesses {
-    Vec::new()
-}
-
-#[cfg(not(feature = "full"))]
-pub(crate) fn find_user_command(_: &std::path::Path) -> Option<std::path::PathBuf> {
-    None
-}
-
-#[cfg(not(feature = "full"))]
-pub(crate) fn is_hidden_from_programs(_: &std::path::Path) -> bool {
-    false
+/// Fails if the scenario has external programs and this machine cannot run them.
+pub fn check_machine_for(scenario: &Scenario) -> Result<(), Error> {
+    if has_external_programs(scenario) { support().check_machine() } else { Ok(()) }
 }

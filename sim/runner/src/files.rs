@@ -146,7 +146,7 @@ pub fn relative_to_cwd(path: &Path) -> String {
 }
 
 /// Makes a name safe for use in a file name: at most 64 lowercase letters, digits and underscores.
-pub(crate) fn sanitise_file_name(name: &str) -> String {
+pub fn sanitise_file_name(name: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     name.chars().take(64).map(plain).collect()
 }

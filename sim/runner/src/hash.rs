@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::OnceLock;
 
-use seed::digest::Digest;
+use record::digest::Digest;
 use seed::history::Trace;
 use seed::plan::Plan;
 use seed::run::Options;
@@ -20,7 +20,7 @@ pub fn short_hash(bytes: &[u8]) -> String {
 
 /// A storm outside a project appends a hash of its scenario to its name. The scenario changes with the
 /// program's flags, which is just what a baseline is to judge.
-pub(crate) fn without_hash(name: &str) -> &str {
+pub fn without_hash(name: &str) -> &str {
     let is_hash = |text: &str| text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.rsplit_once('-').filter(|(_, suffix)| is_hash(suffix)).map_or(name, |(stem, _)| stem)
 }
@@ -33,7 +33,7 @@ fn is_project_location(key: &str) -> bool {
 
 /// A digest of the scenario's values whose keys `wanted` selects. It is the same in every checkout
 /// of a project.
-pub(crate) fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool) -> Digest {
+pub fn scenario_digest(scenario: &Scenario, wanted: impl Fn(&str) -> bool) -> Digest {
     let mut digest = Digest::default();
     let entries = scenario.effective.iter().filter(|entry| !is_project_location(&entry.key));
     for entry in entries.filter(|entry| wanted(&entry.key)) {
@@ -61,7 +61,6 @@ static CACHED_EXECUTABLE_HASH: OnceLock<String> = OnceLock::new();
 
 /// Makes [`executable_hash`] depend only on the file's size and time. An unoptimised test would
 /// otherwise spend seconds on its own debug information.
-#[doc(hidden)]
 pub fn identify_executable_by_metadata() {
     if let Ok(metadata) = std::env::current_exe().and_then(std::fs::metadata) {
         let text = format!("{} {:?}", metadata.len(), metadata.modified().ok());

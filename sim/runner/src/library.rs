@@ -16,6 +16,7 @@ mod like;
 pub mod machine;
 mod omitted_keys;
 mod references;
+mod studies;
 mod suites;
 mod swarms;
 mod variables;
@@ -24,10 +25,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use config::doc::{LocatedValue, Problem, RawValue, SettingsReader, TomlDoc};
+use config::text::{self, ReadError, is_toml};
 use host::settings::suggest_spelling;
-use host::text::{self, ReadError, is_toml};
 pub use incidents::IncidentEntry;
-use seed::doc::{LocatedValue, Problem, RawValue, SettingsReader, TomlDoc};
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
 use seed::scenario::{FULL_SCALE_TABLE, Scenario};
 use suites::SUITES_DIR;
@@ -46,7 +47,7 @@ pub enum LoadError {
 }
 
 /// A [`LoadError`] of a scenario, with the cases that a study attributes to a line of its file.
-pub(crate) enum ScenarioError {
+pub enum ScenarioError {
     UnknownName(String),
     /// A `--set` key, as it was given, matches no key of the scenario.
     UnknownKey {
@@ -81,7 +82,7 @@ impl ScenarioError {
 
 /// Loads scenarios, profiles, studies and reports by name.
 pub struct Library {
-    pub(crate) registry: &'static Registry,
+    pub registry: &'static Registry,
     root: Option<PathBuf>,
     /// A scenario that has no text, with the name or path under which it is loaded.
     built: Option<(String, Table)>,
@@ -178,7 +179,6 @@ impl Library {
 
     /// The node that a scenario runs. Unlike [`Self::load`], this does not validate the scenario, so
     /// its program need not be installed.
-    #[doc(hidden)]
     pub fn node_of_scenario(&self, name_or_path: &str) -> Option<String> {
         let (_, doc) = self.scenario_doc(name_or_path).ok()?;
         let (mut doc, _) = self.resolve_inheritance(doc, name_or_path).ok()?;
@@ -187,7 +187,6 @@ impl Library {
     }
 
     /// The keys of a scenario as they are written, including inherited ones and [`TUNE_TABLE`].
-    #[doc(hidden)]
     pub fn written_keys(&self, name_or_path: &str) -> Result<TomlDoc, LoadError> {
         let (file, mut doc) =
             self.scenario_doc(name_or_path).map_err(ScenarioError::into_load_error)?;
@@ -224,7 +223,7 @@ impl Library {
     }
 
     /// Returns the name, file name and text of a study.
-    pub(crate) fn read_study_file(
+    pub fn read_study_file(
         &self,
         name_or_path: &str,
     ) -> Result<(String, String, String), LoadError> {
@@ -311,7 +310,7 @@ impl Library {
     }
 
     /// Like [`Self::load`], with a more precise error.
-    pub(crate) fn try_load(
+    pub fn try_load(
         &self,
         name_or_path: &str,
         sets: &[(String, String)],
@@ -460,7 +459,6 @@ fn builtin_files<'a>(
 }
 
 /// The table with a scenario's defaults for `tune`. It does not affect a run.
-#[doc(hidden)]
 pub const TUNE_TABLE: &str = "tune";
 
 /// The placeholder in a scenario's values that expands to the directory of its file.
@@ -490,7 +488,7 @@ fn read_title(loaded: Result<(String, String), LoadError>) -> Option<String> {
 
 /// If `path` is a TOML file and a file for `name` exists next to it, replaces `name` with that
 /// file's path.
-pub(crate) fn prefer_sibling_file(path: &str, name: &mut String) {
+pub fn prefer_sibling_file(path: &str, name: &mut String) {
     let other = if is_toml(name) { name.clone() } else { format!("{name}.toml") };
     let file = Path::new(path).with_file_name(other);
     if is_toml(path) && file.is_file() {
@@ -520,7 +518,7 @@ fn unknown_name_hint(name: &str, names: &[String]) -> String {
 }
 
 /// Returns an error at the location of `key`, or else of its table.
-fn error_at_key(doc: &TomlDoc, key: &str, text: impl Into<String>) -> LoadError {
+pub fn error_at_key(doc: &TomlDoc, key: &str, text: impl Into<String>) -> LoadError {
     let mut reader = SettingsReader::new(doc);
     reader.add_problem(key, text);
     LoadError::Data(reader.problems)
@@ -559,7 +557,7 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, ScenarioError> {
     let table = format!("{key}.");
     let children: Vec<&str> = known.iter().filter(|k| k.starts_with(&table)).copied().collect();
     // A bare `weight` may be an unset key of the user's node.
-    let optional = seed::internal::optional_key_names().find(|k| {
+    let optional = seed::scenario::optional_key_names().find(|k| {
         let has_suffix = suffixes.iter().any(|suffix| k.ends_with(suffix));
         let is_constant = key == "value" && k.starts_with("profile.");
         k == key || *k == constant || (has_suffix && !is_constant && !k.starts_with("ci."))
@@ -598,7 +596,6 @@ pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
 }
 
 /// Like [`full_set_key`], with the reason why there is none.
-#[doc(hidden)]
 pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, String> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
     resolve_set_key(key, &known).map_err(|error| match error {

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 
 use files::UsedFiles;
 use host::settings::Setting;
-use seed::internal::StartDate;
 use seed::scenario::Scenario;
+use seed::scenario::date::StartDate;
 use serde::Serialize;
 
 use crate::costs::COSTS_KEY;
 use crate::error::Error;
-use crate::external_programs::{FilesReadCursor, external_programs_hash, has_external_programs};
+use crate::external_programs::{FilesReadCursor, has_external_programs, support};
 use crate::files::write_atomically;
 use crate::hash::{executable_hash, scenario_digest, short_hash};
 use crate::program_files::{ProgramFiles, State};
@@ -27,7 +27,7 @@ use crate::program_files::{ProgramFiles, State};
 /// the inputs after the scenario's hash.
 const SIDECAR_HEADERS: [&str; 2] = ["origin 1", "origin 2"];
 /// The entry of a plan's `[envelope]` that has the inputs.
-pub(crate) const INPUTS_KEY: &str = "inputs";
+pub const INPUTS_KEY: &str = "inputs";
 /// The inputs. Those of [`UsedFiles`] are joined fingerprints.
 const DATE: &str = "date";
 const CPU: &str = "cpu";
@@ -41,7 +41,6 @@ const LISTED_PATHS_MAX: usize = 5;
 
 /// The version, build and scenario values that a run depends on, besides its seed and options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct RunProvenance {
     /// The version of Wavetank.
     pub version: String,
@@ -62,14 +61,13 @@ pub struct RunProvenance {
 }
 
 /// The inputs of a run of `scenario` that are known before it starts.
-pub(crate) fn current_inputs(scenario: &Scenario) -> BTreeMap<String, String> {
+pub fn current_inputs(scenario: &Scenario) -> BTreeMap<String, String> {
     let mut inputs = BTreeMap::new();
     inputs.extend(scenario.derived_date.map(|date| (DATE.into(), date.show())));
-    #[cfg(feature = "full")]
     if has_external_programs(scenario) {
         let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let numbers: Vec<_> = release.split(|it: char| !it.is_ascii_digit()).take(2).collect();
-        inputs.insert(CPU.into(), programs::internal::cpu_name());
+        inputs.extend(support().cpu_name().map(|name| (CPU.into(), name)));
         inputs.insert(KERNEL.into(), numbers.join("."));
     }
     inputs
@@ -77,7 +75,7 @@ pub(crate) fn current_inputs(scenario: &Scenario) -> BTreeMap<String, String> {
 
 /// Shortens the hash of the executable, which may be followed by that of the programs under test,
 /// to the 16 digits of [`RunProvenance::build`].
-pub(crate) fn build_id(hashes: &str) -> String {
+pub fn build_id(hashes: &str) -> String {
     const EXECUTABLE_HASH_DIGITS: usize = 32;
     if hashes.len() > EXECUTABLE_HASH_DIGITS {
         short_hash(hashes.as_bytes())
@@ -92,13 +90,13 @@ impl RunProvenance {
         // An aim and the measured costs are part of the seed.
         let values = scenario_digest(scenario, |key| key != "aim" && key != COSTS_KEY);
         let version = env!("CARGO_PKG_VERSION").to_string();
-        let programs = external_programs_hash(scenario).unwrap_or_default();
+        let programs = support().programs_hash(scenario).unwrap_or_default();
         let build =
             executable_hash().map_or("unknown".to_string(), |hash| build_id(&(hash + &programs)));
         RunProvenance::new(version, build, values.hex()[..16].into(), current_inputs(scenario))
     }
 
-    pub(crate) fn new(
+    pub fn new(
         version: String,
         build: String,
         scenario: String,
@@ -111,7 +109,7 @@ impl RunProvenance {
     }
 
     /// Like [`Self::current`], with the files that the runs of this process have used so far.
-    pub(crate) fn of_runs_so_far(scenario: &Scenario) -> RunProvenance {
+    pub fn of_runs_so_far(scenario: &Scenario) -> RunProvenance {
         let origin = RunProvenance::current(scenario);
         if !has_external_programs(scenario) {
             return origin;
@@ -124,7 +122,7 @@ impl RunProvenance {
     }
 
     /// Adds the files that the stored runs beside `results` have used.
-    pub(crate) fn with_files_of_sweep(self, scenario: &Scenario, results: &Path) -> RunProvenance {
+    pub fn with_files_of_sweep(self, scenario: &Scenario, results: &Path) -> RunProvenance {
         let files = results.parent().and_then(|directory| ProgramFiles::read(directory).ok());
         self.with_files(UsedFiles::new(scenario, files.map_or(Vec::new(), |it| it.states())))
     }
@@ -149,7 +147,7 @@ impl RunProvenance {
     }
 
     /// The entry that a plan's `[envelope]` gets for the inputs, if there are any.
-    pub(crate) fn to_envelope_entry(&self) -> Option<(String, String)> {
+    pub fn to_envelope_entry(&self) -> Option<(String, String)> {
         let text = self.format_inputs(|_| true);
         Some((INPUTS_KEY.into(), text.strip_prefix(',')?.into()))
     }
@@ -234,12 +232,12 @@ impl RunProvenance {
     }
 
     /// Whether nothing that this origin has recorded differs in `current`.
-    pub(crate) fn matches(&self, current: &RunProvenance) -> bool {
+    pub fn matches(&self, current: &RunProvenance) -> bool {
         self.differences(current).is_empty()
     }
 
     /// A line for each input that differs in `current`.
-    pub(crate) fn format_other_inputs(&self, current: &RunProvenance) -> String {
+    pub fn format_other_inputs(&self, current: &RunProvenance) -> String {
         let details = self.differences(current).into_iter().filter_map(|(_, details)| details);
         details.map(|details| format!("  differs   {details}\n")).collect()
     }
@@ -313,7 +311,7 @@ pub fn write_origin_sidecar<'a>(
 
 /// Reads the origins of a seed list, by scenario. The map is empty if there is no `.origin` file,
 /// as for a hand-written list.
-pub(crate) fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunProvenance>, Error> {
+pub fn read_origin_sidecar(seeds: &Path) -> Result<BTreeMap<String, RunProvenance>, Error> {
     let path = origin_sidecar_path(seeds);
     if !path.is_file() {
         return Ok(BTreeMap::new());

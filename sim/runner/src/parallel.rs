@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use seed::internal::Cancellation;
+use seed::cancellation::Cancellation;
 use seed::outcome::Outcome;
 use seed::registry::Registry;
 use seed::run::{Hooks, Options, RunError, run_seed};
@@ -33,7 +33,7 @@ pub fn jobs_or_cpu_count(requested: Option<u16>) -> usize {
 
 /// Calls `worker` once on each of `threads` threads, with the thread's index, and passes what they
 /// send to `on_message` on the calling thread. Returns when all workers have returned.
-pub(crate) fn run_workers<M: Send>(
+pub fn run_workers<M: Send>(
     threads: usize,
     worker: impl Fn(usize, Sender<M>) + Sync,
     on_message: impl FnMut(M),
@@ -87,7 +87,7 @@ pub fn parallel_map<T: Send>(
 }
 
 /// Runs one seed. Returns `None` if `stop` has cancelled it.
-pub(crate) fn run_until(
+pub fn run_until(
     scenario: &Arc<Scenario>,
     registry: &'static Registry,
     options: &Options,

@@ -21,7 +21,7 @@ use state::Stamp;
 pub(crate) use state::State;
 
 use crate::error::Error;
-use crate::external_programs::{Access, FileAccesses, is_hidden_from_programs};
+use crate::external_programs::{Access, FileAccesses, support};
 use crate::files::write_atomically;
 use crate::hash::short_hash;
 use crate::json;
@@ -29,7 +29,7 @@ use crate::result_store::read_if_exists;
 
 /// The hash of each cell's executables and images, by the hash of the cell. A sweep has it in its
 /// envelope.
-pub(crate) type ProgramsByCell = BTreeMap<String, String>;
+pub type ProgramsByCell = BTreeMap<String, String>;
 
 /// The most failed lookups that are stored. Each worker of each resume may report other random names,
 /// and each addition rewrites the list.
@@ -38,7 +38,7 @@ const FAILED_LOOKUPS_MAX: usize = 4_000;
 /// The operating system's directories, apart from `/usr/local`. The machines of one sweep may differ there.
 const SYSTEM_DIRECTORIES: [&str; 6] = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "/usr"];
 
-pub(crate) struct ProgramFiles {
+pub struct ProgramFiles {
     path: PathBuf,
     /// The results directory, without links. A project may contain it.
     results: PathBuf,
@@ -118,7 +118,7 @@ impl Stored {
 
 impl ProgramFiles {
     /// Reads the list in the results directory `dir`. Runs without programs have none.
-    pub(crate) fn read(dir: &Path) -> Result<ProgramFiles, Error> {
+    pub fn read(dir: &Path) -> Result<ProgramFiles, Error> {
         let path = dir.join("program_files.json");
         let stored = read_if_exists(&path)?.map(|bytes| {
             // A damaged list vouches for nothing, so it counts as a file that has changed.
@@ -145,7 +145,7 @@ impl ProgramFiles {
     }
 
     /// A file that differs from what the stored runs have seen.
-    pub(crate) fn first_changed(&self) -> Option<String> {
+    pub fn first_changed(&self) -> Option<String> {
         let mut files = self.stored.entries().filter(|(.., it)| !matches!(it, State::Names(_)));
         let changed = files.find(|(path, access, state)| State::now(path, *access) != **state);
         let changed = changed.map(|(path, access, _)| (path.to_path_buf(), access));
@@ -155,7 +155,7 @@ impl ProgramFiles {
 
     /// A file by which the programs here are another build than those of the stored runs. Unlike
     /// [`ProgramFiles::first_changed`], it ignores what only moves seeds, because no run is added.
-    pub(crate) fn first_of_other_build(&self) -> Option<String> {
+    pub fn first_of_other_build(&self) -> Option<String> {
         let is_same_machine = self.stored.machine == this_machine();
         let counts = |path: &Path, access: Access| {
             let is_system = SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it))
@@ -190,7 +190,7 @@ impl ProgramFiles {
         Ok(())
     }
 
-    pub(crate) fn states(&self) -> Vec<(String, Access, State)> {
+    pub fn states(&self) -> Vec<(String, Access, State)> {
         let entries = self.stored.entries();
         entries
             .map(|(path, access, state)| (path.display().to_string(), access, state.clone()))
@@ -198,12 +198,12 @@ impl ProgramFiles {
     }
 
     /// Whether one of the stored runs must be repeated before the others are reused.
-    pub(crate) fn needs_replay(&self) -> bool {
+    pub fn needs_replay(&self) -> bool {
         self.needs_replay
     }
 
     /// The diagnostic for [`ProgramFiles::needs_replay`].
-    pub(crate) fn format_replay_note(&self) -> Option<String> {
+    pub fn format_replay_note(&self) -> Option<String> {
         let first = self.unclear_entries.first().filter(|_| self.needs_replay)?.display();
         let others = match self.unclear_entries.len() - 1 {
             0 => String::new(),
@@ -239,7 +239,9 @@ impl ProgramFiles {
             let now = state::names_in(directory, |_| true);
             let changed = before.symmetric_difference(&now).map(|name| directory.join(name));
             changed
-                .filter(|it| !self.results.starts_with(it) && !is_hidden_from_programs(it))
+                .filter(|it| {
+                    !self.results.starts_with(it) && !support().is_hidden_from_programs(it)
+                })
                 .filter(|it| listing.role_of(it) == role)
                 .map(|it| (it, access))
                 .collect()
@@ -251,11 +253,11 @@ impl ProgramFiles {
     }
 
     /// Whether any of `cells` has been run with another executable or image.
-    pub(crate) fn has_changed_cell(&self, cells: &ProgramsByCell) -> bool {
+    pub fn has_changed_cell(&self, cells: &ProgramsByCell) -> bool {
         cells.iter().any(|(cell, hash)| self.stored.cells.get(cell).is_some_and(|it| it != hash))
     }
 
-    pub(crate) fn add_cells(&mut self, cells: ProgramsByCell) -> Result<(), Error> {
+    pub fn add_cells(&mut self, cells: ProgramsByCell) -> Result<(), Error> {
         assert!(!self.has_changed_cell(&cells), "the stale runs are dropped first");
         let count = self.stored.cells.len();
         self.stored.cells.extend(cells);
@@ -264,7 +266,7 @@ impl ProgramFiles {
 
     /// Adds the accesses of a run. One that is already listed keeps its state, which the earlier runs
     /// depend on. Fails if those are stale, or if this run may be another build's.
-    pub(crate) fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
+    pub fn add(&mut self, accesses: FileAccesses) -> Result<(), Error> {
         let is_unclear =
             |name: &str| Path::new(name).ancestors().any(|it| self.unclear_entries.contains(it));
         if let Some((name, _)) =
@@ -330,7 +332,7 @@ impl ProgramFiles {
 
     /// Replaces the files by those of the sweeps in `dirs`. They must agree on the files of the project,
     /// or they have tested different programs. Those of the system may differ between machines.
-    pub(crate) fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
+    pub fn replace_with_union(&mut self, dirs: &[PathBuf]) -> Result<(), Error> {
         self.clear()?;
         self.stored.machine = this_machine().into();
         for dir in dirs {
@@ -358,7 +360,7 @@ impl ProgramFiles {
         if self.stored.files.is_empty() { Ok(()) } else { self.write() }
     }
 
-    pub(crate) fn clear(&mut self) -> Result<(), Error> {
+    pub fn clear(&mut self) -> Result<(), Error> {
         if !std::mem::take(&mut self.stored.cells).is_empty() {
             self.write()?;
         }
@@ -366,7 +368,7 @@ impl ProgramFiles {
     }
 
     /// Forgets the files, but not the cells, whose runs are about to be repeated.
-    pub(crate) fn clear_files(&mut self) -> Result<(), Error> {
+    pub fn clear_files(&mut self) -> Result<(), Error> {
         self.unclear_entries.clear();
         self.needs_replay = false;
         if std::mem::take(&mut self.stored.files).is_empty() { Ok(()) } else { self.write() }
@@ -378,7 +380,7 @@ impl ProgramFiles {
 }
 
 /// Fails if a worker has `found` other images or executables than its parent has `expected`.
-pub(crate) fn require_same_programs(
+pub fn require_same_programs(
     expected: &Option<String>,
     found: &Option<String>,
 ) -> Result<(), Error> {

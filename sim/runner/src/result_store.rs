@@ -64,7 +64,7 @@ impl ResultFile {
 
     /// Opens the results of a locked directory without modifying them. `len` is their length in
     /// bytes.
-    pub(crate) fn reopen(dir: &Path, lock: FileLock, len: usize) -> Result<ResultFile, Error> {
+    pub fn reopen(dir: &Path, lock: FileLock, len: usize) -> Result<ResultFile, Error> {
         let path = dir.join("results.jsonl");
         let file = OpenOptions::new().append(true).open(&path);
         let file = file.map_err(|e| Error::io(&path, &e))?;
@@ -125,7 +125,7 @@ impl ResultFile {
 type LineSpan = (u64, usize);
 
 /// Where the results are in a file.
-pub(crate) struct LineIndex {
+pub struct LineIndex {
     /// The last valid line of each seed.
     pub spans: BTreeMap<u64, LineSpan>,
     pub corrupt_count: usize,
@@ -133,7 +133,7 @@ pub(crate) struct LineIndex {
     is_compact: bool,
 }
 
-pub(crate) fn index_lines_by_seed(file: &File) -> io::Result<LineIndex> {
+pub fn index_lines_by_seed(file: &File) -> io::Result<LineIndex> {
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
     let mut index = LineIndex { spans: BTreeMap::new(), corrupt_count: 0, is_compact: true };
@@ -181,7 +181,7 @@ pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 }
 
 /// Parses `envelope.json`. An invalid file yields the default envelope, which matches no other.
-pub(crate) fn parse_envelope_json<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
+pub fn parse_envelope_json<T: DeserializeOwned + Default>(bytes: &[u8]) -> T {
     serde_json::from_slice(bytes).unwrap_or_default()
 }
 
@@ -231,7 +231,7 @@ pub fn verify_and_strip_checksum(line: &str) -> Option<(u64, String)> {
 
 /// Returns the valid lines by seed, and the number of corrupt lines. A line without a newline
 /// counts as truncated.
-pub(crate) fn parse_results_by_seed(bytes: &[u8]) -> (LinesBySeed, usize) {
+pub fn parse_results_by_seed(bytes: &[u8]) -> (LinesBySeed, usize) {
     let (lines, damaged) = parse_checksummed_lines(bytes, Some);
     (lines.into_iter().collect(), damaged)
 }
@@ -255,7 +255,7 @@ pub fn parse_checksummed_lines<T>(
     (lines, damaged)
 }
 
-pub(crate) fn format_checksummed_lines(lines: &LinesBySeed) -> String {
+pub fn format_checksummed_lines(lines: &LinesBySeed) -> String {
     lines.values().map(|text| add_checksum(text)).collect()
 }
 

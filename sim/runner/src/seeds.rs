@@ -17,7 +17,6 @@ const SHARDS_MAX: u64 = 10_000;
 
 /// One part of a sweep that is split across several machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Shard {
     /// The index of this shard, starting at 1.
     pub number: u64,
@@ -40,7 +39,6 @@ impl fmt::Display for Shard {
 
 /// Seeds of a range that belong to a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SeedSet {
     /// The range, half-open.
     pub range: Range<u64>,
@@ -74,7 +72,7 @@ impl SeedSet {
 
     /// Parses a seed list, and returns the seeds for `scenario` that belong to `shard`. Each line
     /// has a seed, optionally followed by a scenario name. Errors start with the line number.
-    pub(crate) fn parse_list(text: &str, scenario: &str, shard: Shard) -> Result<SeedSet, String> {
+    pub fn parse_list(text: &str, scenario: &str, shard: Shard) -> Result<SeedSet, String> {
         let mut all = BTreeSet::new();
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
@@ -126,7 +124,7 @@ impl SeedSet {
 /// It is an error if the list names a scenario that does not exist, and has no seed for a swept
 /// one. Otherwise skipped lines cause at most a warning, because one list is often shared by a job
 /// per scenario. Errors and warnings start with a line number.
-pub(crate) fn check_seed_list_scenarios(
+pub fn check_seed_list_scenarios(
     text: &str,
     swept: &[String],
     known: &[String],

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use config::text;
 use host::settings::suggest_spelling;
-use host::text;
 use seed::history::Trace;
 use seed::outcome::{Outcome, Verdict};
 use seed::plan::Plan;
@@ -18,8 +18,8 @@ use crate::builder::Table;
 use crate::changes::RunOverrides;
 use crate::costs::{attach_stored_costs, save_costs_in};
 use crate::error::{Error, join_problems};
+use crate::external_programs::check_machine_for;
 use crate::library::{Library, configured_state_dir, prefer_sibling_file};
-use crate::preflight::check_machine_for;
 use crate::seeds::seed_or_default;
 use crate::start_date;
 
@@ -45,7 +45,6 @@ impl Session {
     }
 
     /// A session in which `name_or_path` loads `scenario`. Worker processes cannot see it.
-    #[doc(hidden)]
     pub fn with_built_scenario(&self, name_or_path: &str, scenario: Table) -> Session {
         Session { library: self.library.with_built(name_or_path, scenario), ..*self }
     }
@@ -186,7 +185,6 @@ impl Session {
 
 /// Saves the costs of a recent run of `scenario` in the state directory, unless it has none or its own
 /// file has them. Returns their file.
-#[doc(hidden)]
 pub fn save_costs_of_run(
     session: &Session,
     scenario: &Scenario,

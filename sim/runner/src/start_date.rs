@@ -1,16 +1,16 @@
 //! Chooses the date of a scenario that sets none, so that its certificates are valid. It depends only
 //! on the contents of files: the real clock and their mtimes would change a seed from day to day.
 
-mod certificates;
-mod search;
+pub mod certificates;
+pub mod search;
 
 use std::cmp::Reverse;
 
 use certificates::Validity;
 use search::Found;
-use seed::internal::StartDate;
 use seed::registry::Registry;
 use seed::scenario::Scenario;
+use seed::scenario::date::StartDate;
 
 use crate::external_programs::has_external_programs;
 pub(crate) use search::checkout_of;
@@ -24,7 +24,7 @@ const FAR_FUTURE: u64 = KNOWN_PAST + 3 * 365 * DAY_SECONDS;
 const LATEST: u64 = 2_145_916_800;
 
 /// Gives a scenario that has just been loaded its date.
-pub(crate) fn derive(scenario: Scenario, registry: &Registry) -> Scenario {
+pub fn derive(scenario: Scenario, registry: &Registry) -> Scenario {
     if scenario.effective.iter().any(|setting| setting.key == "date") {
         return scenario;
     }
@@ -41,7 +41,7 @@ pub(crate) fn derive(scenario: Scenario, registry: &Registry) -> Scenario {
 }
 
 /// Like [`derive`], for a scenario that runs commands with these `words` in the current directory.
-pub(crate) fn derive_from_command(scenario: Scenario, words: &[String]) -> Scenario {
+pub fn derive_from_command(scenario: Scenario, words: &[String]) -> Scenario {
     let mut found = Found::default();
     found.add_program(&[("project".into(), ".".into()), ("run".into(), words.join(" "))].into());
     apply(scenario, found)

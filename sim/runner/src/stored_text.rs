@@ -13,14 +13,14 @@ const STREAM_BYTES_MAX: usize = 256 << 20;
 const CHUNK_BYTES: u64 = 64 << 10;
 
 /// Passes each line to `visit`, and adds the file and the line number to its error.
-pub(crate) fn for_each_line(
+pub fn for_each_line(
     path: &Path,
     mut visit: impl FnMut(&str) -> Result<(), String>,
 ) -> Result<(), Error> {
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
     let is_stream = !file.metadata().is_ok_and(|it| it.is_file());
     let unreadable = |e| Error::unreadable_input(path, &e);
-    let mut reader = host::text::transcode_to_utf8(BufReader::new(file)).map_err(unreadable)?;
+    let mut reader = config::text::transcode_to_utf8(BufReader::new(file)).map_err(unreadable)?;
     let mut line = Vec::new();
     for number in 1_u64.. {
         let invalid =
@@ -51,7 +51,7 @@ pub(crate) fn for_each_line(
 }
 
 /// The whole text, with LF line endings.
-pub(crate) fn read(path: &Path) -> Result<String, Error> {
+pub fn read(path: &Path) -> Result<String, Error> {
     let is_stream = !path.is_file();
     let mut text = String::new();
     for_each_line(path, |line| {

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use performance::series::RunSeries;
 use seed::history::Trace;
-use seed::internal::RunSeries;
 use seed::outcome::{Outcome, exit};
 use seed::run::Options;
 use seed::scenario::Scenario;
@@ -19,7 +19,6 @@ pub struct TourScenarios {
 }
 
 /// The result of a tour.
-#[non_exhaustive]
 pub struct TourResult {
     /// The seed of all runs.
     pub seed: u64,
@@ -28,7 +27,6 @@ pub struct TourResult {
 }
 
 /// The runs of one scenario of the tour and of its fix.
-#[non_exhaustive]
 pub struct TourStop {
     /// The run of the scenario that shows a failure.
     pub failing_run: TourRun,
@@ -37,14 +35,12 @@ pub struct TourStop {
 }
 
 /// One run of a tour.
-#[non_exhaustive]
 pub struct TourRun {
     /// The scenario.
     pub scenario: Arc<Scenario>,
     /// The outcome of the run.
     pub outcome: Outcome,
     /// Its series.
-    #[doc(hidden)]
     pub series: RunSeries,
 }
 

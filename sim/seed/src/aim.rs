@@ -1,4 +1,4 @@
-//! The faults that a search adds to a seed, each at a visit of a [site](crate::site).
+//! The faults that a search adds to a seed, each at a visit of a [site](record::site).
 //!
 //! An aim is a list of steps. The first fault of a step counts visits from the start of the load, so
 //! the run is the same as without that step until the fault fires. The step's other faults count from
@@ -9,16 +9,16 @@
 
 use std::fmt;
 
+use hardware::draw::{RandomStreams, hash_pair};
 use host::Rng;
 use host::settings::Setting;
 use host::unit::{Ratio, parse_ratio};
+use record::site::SiteId;
 
 use crate::Time;
-use crate::draw::{RandomStreams, hash_pair};
 use crate::fault::properties::Onset;
 use crate::plan::{FaultSpec, PlannedFault, Selector, Swarm, Timing};
 use crate::registry::Registry;
-use crate::site::SiteId;
 use crate::trigger::TriggerSource;
 
 /// The most faults in an aim.

@@ -15,16 +15,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use filesystem::device::Device;
+use hardware::draw::hash_pair;
 use host::backend::{
     Attachment, Backend, BoxFuture, CloseMode, ConnId, FileId, ListenerId, MemoryOp, Op, OpOutput,
     RetainedState, TaskId, ThreadId, Ticket,
 };
-use host::internal::{Refusal, Usage};
 use host::program::{ProgramThread, ScenarioNames};
+use host::simulated::{Refusal, Usage};
 use host::tcp::TcpSetting;
 use host::{Addr, Chunks, DeliveryMode, Event, IoClass, Mono, NoteKind, TrySendError, Wall, Work};
 
-use crate::draw::hash_pair;
 use crate::shared::{RunHandle, RunStateGuard};
 use crate::task::spawn_task;
 use crate::world::{Env, RequestKind, World};
@@ -439,7 +439,7 @@ impl Backend for SimBackend {
         Some(Box::new(device))
     }
 
-    fn isolation(&self) -> Option<host::internal::Isolation> {
+    fn isolation(&self) -> Option<host::simulated::Isolation> {
         self.with_world(|world| {
             let env = &world.env;
             let is_before_load = world.run_status.phase_times().load_began.is_none();
@@ -450,15 +450,15 @@ impl Backend for SimBackend {
         })?
     }
 
-    fn name_service(&self) -> Option<&dyn host::internal::addresses::NameService> {
+    fn name_service(&self) -> Option<&dyn host::simulated::addresses::NameService> {
         Some(self)
     }
 
-    fn supervision(&self) -> Option<&dyn host::internal::services::Supervision> {
+    fn supervision(&self) -> Option<&dyn host::simulated::services::Supervision> {
         Some(self)
     }
 
-    fn computation(&self) -> Option<&dyn host::internal::computation::ComputationService> {
+    fn computation(&self) -> Option<&dyn host::simulated::computation::ComputationService> {
         let is_node = self.with_world_in_any_boot(|w| w.env.hosts.is_node(self.host_index))?;
         is_node.then_some(self)
     }
@@ -480,7 +480,7 @@ impl Backend for SimBackend {
         self.with_world_in_any_boot(|world| world.env.scenario_names.clone()).unwrap_or_default()
     }
 
-    fn set_thread_inspector(&self, inspector: host::internal::ThreadInspector) {
+    fn set_thread_inspector(&self, inspector: host::simulated::ThreadInspector) {
         self.with_world(|world| world.env.thread_inspectors.insert(self.host_index, inspector));
     }
 

@@ -1,10 +1,10 @@
 //! Describes the threads of programs that are waiting in a syscall, for a liveness failure.
 
 use host::NoteKind;
-use host::internal::BlockedThread;
+use host::human::format_seconds;
+use host::simulated::BlockedThread;
+use record::evidence::RunNote;
 
-use crate::evidence::RunNote;
-use crate::internal::format_seconds;
 use crate::shared::RunHandle;
 
 /// The most lines for one host. Threads that wait in the same way share a line.

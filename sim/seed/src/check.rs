@@ -10,13 +10,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use host::{Event, Mono, Role};
+use performance::series::{DirectoryPeak, Quantity, SeriesRecorder};
+use record::evidence::{CheckEvidence, ViolationKind};
 
 use crate::Time;
-pub use crate::event::PhaseTimes;
-use crate::evidence::{CheckEvidence, ViolationKind};
-use crate::internal::{ControlResult, ControlRun};
-use crate::series::{DirectoryPeak, Quantity, SeriesRecorder};
+use crate::control::{ControlResult, ControlRun};
 use crate::world::{MadsimApi, World};
+pub use record::event::PhaseTimes;
 
 /// An event with its time and origin, as passed to a check.
 pub struct ObservedEvent<'a> {
@@ -55,7 +55,6 @@ impl CheckView<'_> {
     }
 
     /// Whether the host belongs to an application, in a service that clients do not use directly.
-    #[doc(hidden)]
     pub fn is_backend_service(&self, host: usize) -> bool {
         let env = &self.world.env;
         let is_backend = |group: &String| {
@@ -67,13 +66,11 @@ impl CheckView<'_> {
     }
 
     /// Whether the host's program is a job that has exited with 0.
-    #[doc(hidden)]
     pub fn has_completed_job(&self, host: usize) -> bool {
         self.world.supervisor.has_completed(host)
     }
 
     /// Whether the host's program is restarted after a failure.
-    #[doc(hidden)]
     pub fn has_restart_policy(&self, host: usize) -> bool {
         self.world.supervisor.restarts(host)
     }
@@ -115,7 +112,6 @@ impl CheckView<'_> {
 
     /// Whether the host has just met a full disk, after which it will be restarted. It may stop in any
     /// way then.
-    #[doc(hidden)]
     pub fn may_give_up_on_full_disk(&self, host: usize) -> bool {
         self.world.may_give_up_on_full_disk(host)
     }
@@ -171,7 +167,6 @@ impl CheckView<'_> {
     }
 
     /// Whether a file exists, or is durable and its deletion is not.
-    #[doc(hidden)]
     pub fn may_survive(&self, host: usize, path: &str) -> bool {
         self.world.storage.disk(host).files().may_survive(path)
     }
@@ -210,20 +205,17 @@ impl CheckView<'_> {
 
     /// The exact peak so far of a node's `DiskUsed`, `FileCount`, `OpenFiles` or `Connections`. `None` if the nodes
     /// keep them in madsim, where the models cannot count them.
-    #[doc(hidden)]
     pub fn peak_of(&self, node: usize, quantity: Quantity) -> Option<u64> {
         let api = if quantity == Quantity::Connections { MadsimApi::Net } else { MadsimApi::Fs };
         (!self.world.uses(api)).then(|| self.world.env.series.peak(node, quantity))
     }
 
     /// The exact peak so far of a node's top-level directory `name`, if it has had a file.
-    #[doc(hidden)]
     pub fn peak_of_directory(&self, node: usize, name: &str) -> Option<DirectoryPeak> {
         self.world.env.series.disk_usage(node).peak_of_directory(name.trim_end_matches('/'))
     }
 
     /// Whether the host's node has ever told the memory model of an allocation, or asked it to collect.
-    #[doc(hidden)]
     pub fn declares_memory(&self, host: usize) -> bool {
         self.world.memory.is_declared(host)
     }
@@ -250,20 +242,17 @@ impl CheckView<'_> {
 
     /// The times in which any fault was active, the final one included, in order. The last ends at
     /// `Time::MAX` while one is active.
-    #[doc(hidden)]
     pub fn fault_periods(&self) -> &[Range<Time>] {
         self.world.env.faults.periods.as_slice()
     }
 
     /// The series of the run so far.
-    #[doc(hidden)]
     pub fn series(&self) -> &SeriesRecorder {
         &self.world.env.series
     }
 
     /// When a node last began to listen, became ready, or was elected. The present, while one that
     /// has restarted does not listen yet.
-    #[doc(hidden)]
     pub fn last_start_step_ns(&self) -> Time {
         if self
             .world
@@ -277,13 +266,11 @@ impl CheckView<'_> {
     }
 
     /// Whether the nodes are programs.
-    #[doc(hidden)]
     pub fn runs_programs(&self) -> bool {
         self.world.supervisor.spec(0).is_some()
     }
 
     /// Whether any client has tried to reach the host.
-    #[doc(hidden)]
     pub fn was_contacted_by_client(&self, host: usize) -> bool {
         self.world.network.was_contacted_by_client(host)
     }
@@ -413,14 +400,20 @@ pub enum EventFilter {
     Everything,
     /// Only events of these types. The check is not called for others, which would not affect it.
     Only(&'static [TypeId]),
+    /// Those, and any event that has a [`Meaning`](host::Meaning).
+    WithMeanings(&'static [TypeId]),
 }
 
 impl EventFilter {
-    /// Whether events of the given type pass the filter.
-    pub fn covers(self, event: TypeId) -> bool {
+    /// Whether the event passes the filter.
+    pub fn covers(self, event: &dyn Event) -> bool {
+        let event_type = (event as &dyn std::any::Any).type_id();
         match self {
             EventFilter::Everything => true,
-            EventFilter::Only(types) => types.contains(&event),
+            EventFilter::Only(types) => types.contains(&event_type),
+            EventFilter::WithMeanings(types) => {
+                types.contains(&event_type) || event.meaning().is_some()
+            }
         }
     }
 }
@@ -469,13 +462,10 @@ pub struct CheckSettings {
     /// `check.service_recovers`, if it is set.
     pub service_recovers: Option<bool>,
     /// `check.maintenance_when`.
-    #[doc(hidden)]
     pub maintenance_when: Option<String>,
     /// `check.error_share`, in parts per million.
-    #[doc(hidden)]
     pub error_share_ppm: u32,
     /// The scenario's `settle`.
-    #[doc(hidden)]
     pub settle: Duration,
     /// `check.allow_stale_reads`.
     pub allows_stale_reads: bool,
@@ -487,7 +477,6 @@ pub struct CheckSettings {
 
 /// The part of a run in which the cluster must serve its clients without errors or delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SteadyPeriod {
     /// Whether it is the end of the load phase. Otherwise it is the end of the recovery phase.
     pub is_under_faults: bool,
@@ -538,7 +527,6 @@ pub trait Check: Send {
     }
 
     /// The hosts that [`Self::standing`] waits for. They become the hosts of the violation.
-    #[doc(hidden)]
     fn awaited_hosts(&self, _view: &CheckView<'_>) -> Vec<usize> {
         Vec::new()
     }
@@ -587,32 +575,27 @@ pub trait Check: Send {
     }
 
     /// Whether the check needs new clients to be served after the heal and after the read-back.
-    #[doc(hidden)]
     fn probes_service(&self) -> bool {
         false
     }
 
     /// Whether the check looks for a service that degrades. The run then watches jobs and workers at
     /// its end, and some seeds soak.
-    #[doc(hidden)]
     fn watches_health(&self) -> bool {
         false
     }
 
     /// Called after `conclude`. If it returns a run, the check gets that run's `control_result`, and
     /// concludes again. It may then ask for another run.
-    #[doc(hidden)]
     fn needed_control_run(&self, _view: &CheckView<'_>) -> Option<ControlRun> {
         None
     }
 
     /// Called instead of `conclude` in a control run.
-    #[doc(hidden)]
     fn control_result(&self, _view: &CheckView<'_>) -> Option<ControlResult> {
         None
     }
 
-    #[doc(hidden)]
     fn apply_control_result(&mut self, _control: ControlRun, _result: ControlResult) {}
 
     /// For `measures` checks: whether the check also receives events before the load phase and

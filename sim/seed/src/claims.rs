@@ -9,18 +9,17 @@
 //!   failure.
 //!
 //! Reading a scenario only resolves the names in its rows. Rows do not affect a run and are not
-//! among its effective settings. Confirming a row takes many seeds and is done in `kernel::claims`.
+//! among its effective settings. Confirming a row takes many seeds and is done in `runner::claims`.
 //!
 //! Source: the reports themselves. Only their figures are copied, not their text.
 
 pub mod figure;
 
+use config::doc::SettingsReader;
+use figure::PublishedValue;
 use host::settings::suggest_spelling;
 
-use crate::doc::SettingsReader;
 use crate::registry::{Registry, unknown_name_error};
-
-use figure::PublishedValue;
 
 /// The default for `claim_seeds`.
 const DEFAULT_CLAIM_SEEDS: u64 = 200;

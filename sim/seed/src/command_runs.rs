@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::event::{ClientEvent, OpOutcome};
+use record::event::{ClientEvent, OpOutcome};
 
 /// The `kind` of the operation that stands for a run.
 const RUN_KIND: &str = "run";

@@ -15,7 +15,7 @@ mod faults;
 mod load_extension;
 mod long_load;
 mod phases;
-pub(crate) mod placement;
+pub mod placement;
 mod recovery;
 mod service;
 mod stall;
@@ -27,38 +27,39 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use clients::RunningClients;
+use hardware::files::SurvivorsByHost;
 use host::Host;
-use host::internal::invariants::SelfCheck;
-use host::internal::services::ServiceSpec;
+use host::simulated::services::ServiceSpec;
+use load_extension::LoadExtension;
+use long_load::LoadLimit;
+use placement::{NodeMapping, Placement};
+use record::death::Death;
+use record::event::KernelEvent;
+use record::evidence::ViolationKind;
+use stall::SuspectedDeadlock;
+use supervision::Startup;
+use util::invariants::SelfCheck;
 
 use crate::Time;
 use crate::backend::SimBackend;
 use crate::branch::Branch;
 use crate::cancellation::CancelFlag;
 use crate::check::FinalFault;
-use crate::death::Death;
-use crate::event::KernelEvent;
-use crate::evidence::ViolationKind;
+use crate::control::FirstStart;
 use crate::fault::Fault;
-use crate::internal::{FirstStart, ProbeStage};
 use crate::isolation::Isolator;
-use crate::model::files::SurvivorsByHost;
 use crate::observe::RunObservers;
 use crate::outcome::{FailureClass, ServiceTimes, Violation};
 use crate::panics::catch_node_panic;
 use crate::plan::{FaultScope, FiredFault, PlannedFault, SkippedOps, Timing};
 use crate::readiness::{Readiness, ReadinessCondition};
 use crate::registry::{BootFn, Params};
+use crate::service::ProbeStage;
 use crate::shared::RunHandle;
 use crate::task::spawn_task;
 use crate::workload::WorkloadRun;
 use crate::world::{EngineEvent, GuessEvent, NodeFailure, ScheduledEvent, World, WorldSnapshot};
-use clients::RunningClients;
-use load_extension::LoadExtension;
-use long_load::LoadLimit;
-use placement::{NodeMapping, Placement};
-use stall::SuspectedDeadlock;
-use supervision::Startup;
 
 /// How often `eventually` checks are polled.
 const LIVENESS_POLL_NS: Time = 50_000_000;
@@ -161,7 +162,7 @@ pub(crate) struct EngineConfig {
     /// Whether the run watches jobs and workers at its end.
     pub watches_jobs: bool,
     /// Set in a control run that ends with this load.
-    pub renewed_load: Option<crate::internal::RenewedLoad>,
+    pub renewed_load: Option<crate::control::RenewedLoad>,
     /// Whether the run only informs the checks of another. It then does not look for crash loops.
     pub is_control_run: bool,
     /// Whether the clients only read back, as in a control run without load.

@@ -10,7 +10,7 @@ mod hosts;
 mod links;
 mod messages;
 mod names;
-pub(crate) mod properties;
+pub mod properties;
 mod rollout;
 mod unmapped;
 

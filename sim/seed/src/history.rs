@@ -4,7 +4,7 @@
 
 mod boot;
 mod conclude;
-pub(crate) mod idle;
+pub mod idle;
 mod recording;
 mod sites;
 
@@ -12,26 +12,26 @@ use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Context, Poll, Waker};
 
+use boot::BootWatch;
+pub(crate) use conclude::ControlResults;
 use host::program::ReadinessEvent;
 use host::{DigestInputBuffer, Event, EventWeight, Role};
+use idle::IdleMeter;
+use record::event::{ClientEvent, KernelEvent, OpOutcome};
+use record::evidence::ViolationKind;
+use record::verdict::{Excuse, RunTraceLine, Violation};
 
 use crate::Time;
 use crate::check::{
     Check, CheckView, ExcusedViolations, Finding, Measure, ObservedEvent, PropertyKind,
 };
 use crate::command_runs::CommandRuns;
-use crate::event::{ClientEvent, KernelEvent, OpOutcome};
-use crate::evidence::ViolationKind;
-use crate::internal::ServiceEvent;
 use crate::mask::ClientOpId;
 use crate::observe::ObservedActivity;
 use crate::readiness::Readiness;
+use crate::service::ServiceEvent;
 use crate::trigger::TriggerSource;
-use crate::verdict::{Excuse, RunTraceLine, Violation};
 use crate::world::{Countdown, EngineEvent, LastEventByKind, World};
-use boot::BootWatch;
-pub(crate) use conclude::ControlResults;
-use idle::IdleMeter;
 
 /// The maximum number of trace lines. Beyond it, older lines are dropped, starting with those that
 /// are not part of the timeline.
@@ -606,8 +606,7 @@ fn find_subscribers(
         std::ptr::eq(cache.event_name, event_name) && cache.event_type == event_type
     });
     let at = found.unwrap_or_else(|| {
-        let subscribes =
-            |check: &dyn Check| check.hears().covers(event_type) && !check.ignores(event);
+        let subscribes = |check: &dyn Check| check.hears().covers(event) && !check.ignores(event);
         let check_indices =
             (0..active_checks.len()).filter(|at| subscribes(&*active_checks[*at].check)).collect();
         let is_builtin =

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Sender};
 use std::time::Duration;
 
 use host::backend::Attachment;
-use host::internal::{IsolatedTask, Isolation};
+use host::simulated::{IsolatedTask, Isolation};
 
 use crate::Time;
 

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::doc::SettingsReader;
+use config::doc::SettingsReader;
 
 /// An operation: (client, op).
 pub type ClientOpId = (u64, u64);

@@ -84,7 +84,6 @@ pub enum BusyReason {
 /// An activity of the run that is reported to an [`Observer`].
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs)]
-#[non_exhaustive]
 pub enum ObservedActivity<'a> {
     /// An event was recorded.
     Event { by: Actor, event: &'a dyn Event },

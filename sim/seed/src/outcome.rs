@@ -5,23 +5,23 @@
 
 use std::sync::Arc;
 
+use hardware::files::SurvivorsByHost;
+use hardware::profile::fitted_range::Extrapolation;
+use performance::critical_path::TimeBreakdown;
+use performance::series::SeriesRecorder;
+use record::digest::DigestEntry;
+use record::evidence::CheckEvidence;
+use record::site::ReachedSite;
+pub use record::verdict::{
+    Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::Time;
 use crate::check::Measure;
-use crate::critical_path::TimeBreakdown;
-use crate::digest::DigestEntry;
-use crate::evidence::CheckEvidence;
 use crate::history::idle::LoadActivity;
-use crate::model::files::SurvivorsByHost;
 use crate::plan::{ClientOpId, FiredFault, Plan, PlannedFault};
-use crate::profile::fitted_range::Extrapolation;
-use crate::series::SeriesRecorder;
-use crate::site::ReachedSite;
-pub use crate::verdict::{
-    Excuse, FailureClass, NoEffectReason, RunTraceLine, Verdict, Violation, exit,
-};
 use crate::world::WorldSnapshot;
 
 /// Counters for one kind of fault in a run.
@@ -135,48 +135,36 @@ pub struct Outcome {
     /// The evidence for the verdict.
     pub evidence: CheckEvidence,
     /// How much of the load was idle, if any client invoked an operation.
-    #[doc(hidden)]
     pub activity: Option<LoadActivity>,
     /// The sites that the nodes reached, if the run recorded them.
-    #[doc(hidden)]
     pub sites: Option<Vec<ReachedSite>>,
     /// When the load phase began, or the run ended without one.
-    #[doc(hidden)]
     pub load_began_ns: Time,
     /// The index of the leader when each of `fired` fired.
-    #[doc(hidden)]
     pub leaders_at_faults: Vec<Option<usize>>,
     /// The number of syscalls that programs made.
-    #[doc(hidden)]
     pub syscalls: u64,
     /// The time of the first power loss that dropped anything.
-    #[doc(hidden)]
     pub first_lossy_power_loss_at: Option<Time>,
     /// When the first fault began, including the final fault and those of a script.
-    #[doc(hidden)]
     pub first_fault_at: Option<Time>,
     /// Whether a setup step or a client gave up, whatever the other clients did.
-    pub(crate) has_failed_setup: bool,
+    pub has_failed_setup: bool,
     /// Whether a workload has had no success, which the faults may explain.
-    pub(crate) has_starved_workload: bool,
+    pub has_starved_workload: bool,
     /// Why workloads have tested nothing, where no fault explains that.
-    pub(crate) untested_workloads: Vec<String>,
+    pub untested_workloads: Vec<String>,
     /// How often a new client was served.
-    pub(crate) served_count: u64,
+    pub served_count: u64,
     /// The result of a timing probe.
-    #[doc(hidden)]
     pub service_times: ServiceTimes,
     /// What survived the final power loss.
-    #[doc(hidden)]
     pub final_loss: SurvivorsByHost,
     /// How the clients' results and the hosts' resources changed during the run.
-    #[doc(hidden)]
     pub series: Arc<SeriesRecorder>,
     /// Where the time went, if the run had an observer.
-    #[doc(hidden)]
     pub breakdown: Option<TimeBreakdown>,
     /// The fitted constants that the run used far outside their range. Each is also a warning.
-    #[doc(hidden)]
     pub extrapolations: Vec<Extrapolation>,
 }
 
@@ -196,6 +184,15 @@ impl Outcome {
         let scenario = Some(self.scenario.clone());
         let seed = Some(self.seed);
         Plan { exact: self.fired.clone(), scenario, seed, ..Plan::default() }
+    }
+
+    /// Whether both runs break the same rule of the same check.
+    pub fn fails_like(&self, other: &Outcome) -> bool {
+        let [one, other] = [self, other].map(|run| {
+            let check = run.violations.first().map(|it| &it.check);
+            (run.class, check, run.evidence.violation_kind.as_ref().map(|it| &it.code))
+        });
+        one == other
     }
 
     /// Looks up a metric by name.
@@ -237,7 +234,6 @@ impl Outcome {
 }
 
 /// What a run shows of the speed of its service.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServiceTimes {
     /// From the start of the load phase to its first acknowledgement.

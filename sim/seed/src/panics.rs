@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, Once};
 
-use host::internal::invariants::{SelfCheck, record_violation, take_violation};
 use madsim::task::NodeId;
+use record::evidence::ViolationKind;
+use util::invariants::{SelfCheck, record_violation, take_violation};
 
-use crate::evidence::ViolationKind;
 use crate::heartbeat::MadsimHeartbeat;
 use crate::shared::world_if_available;
 use crate::unsupported;

@@ -10,7 +10,7 @@
 //!   A shrunk plan file may also turn off jitter, end the load phase early, and trigger faults by
 //!   events again.
 
-pub(crate) mod anchors;
+pub mod anchors;
 mod artifact;
 mod between;
 mod entry;
@@ -32,11 +32,12 @@ pub use selector::Selector;
 pub use swarm::{FaultDurationSpec, Swarm};
 pub use timing::Timing;
 
+use hardware::draw::RandomStreams;
+use hardware::files::SurvivorsByHost;
+
 use crate::Time;
 use crate::branch::Branch;
-use crate::draw::RandomStreams;
 pub use crate::mask::{ClientOpId, SkippedOps};
-use crate::model::files::SurvivorsByHost;
 use crate::registry::Params;
 pub use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
 
@@ -85,7 +86,6 @@ pub(crate) const ROLLOUT_KIND: &str = "rollout";
 
 impl FiredFault {
     /// Whether `lasts` is its duration. A rollout ends by itself, and has only a limit there.
-    #[doc(hidden)]
     pub fn has_duration(&self) -> bool {
         self.lasts > 0 && self.kind != ROLLOUT_KIND
     }

@@ -8,7 +8,6 @@ use host::program::ReadinessEvent;
 
 /// What the engine waits for on a host.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ReadinessCondition {
     /// The condition as the scenario writes it.
     pub text: String,

@@ -7,10 +7,10 @@
 use std::cell::{Cell, RefCell};
 use std::task::Waker;
 
-use host::{invariant, model_bug};
+use hardware::draw::SplitMix64;
+use util::{invariant, model_bug};
 
 use crate::Time;
-use crate::draw::SplitMix64;
 
 /// The range of virtual time that one poll takes.
 const POLL_DURATION_RANGE_NS: std::ops::Range<Time> = 50..100;

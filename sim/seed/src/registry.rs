@@ -9,13 +9,13 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use host::internal::services::ServiceSpec;
 use host::settings::{SettingField, Settings};
+use host::simulated::services::ServiceSpec;
 use host::{Host, Members, Microbenchmark};
+use record::event::{ClientEvent, KernelEvent};
 
 use crate::check::Check;
 pub use crate::check::PropertyKind;
-use crate::event::{ClientEvent, KernelEvent};
 use crate::fault::Fault;
 use crate::fault::properties::FaultProperties;
 use crate::readiness::ReadinessCondition;
@@ -161,7 +161,6 @@ impl<T> Definition<T> {
     }
 
     /// Gives the hosts names, a start order and a restart policy from their settings.
-    #[doc(hidden)]
     pub fn with_services<C: Settings>(self, spec_of: fn(&C) -> ServiceSpec) -> Definition<T> {
         let service = move |params: &Params| spec_of(&parse_settings(params).unwrap_or_default());
         Definition { service: Some(Box::new(service)), ..self }
@@ -169,7 +168,6 @@ impl<T> Definition<T> {
 
     /// Marks a node whose code was not written for the simulator. Like a program, it has a Linux
     /// file system, its clients are restarted, and it may depend on the order of a `HashMap`.
-    #[doc(hidden)]
     pub fn with_unmodified_code(self) -> Definition<T> {
         Definition { is_unmodified_code: true, ..self }
     }
@@ -182,7 +180,6 @@ impl<T> Definition<T> {
 
 impl Definition<Arc<dyn Fault>> {
     /// Declares the fault's properties.
-    #[doc(hidden)]
     pub fn with_properties(self, fault_properties: FaultProperties) -> Self {
         Definition { fault_properties, ..self }
     }
@@ -190,7 +187,6 @@ impl Definition<Arc<dyn Fault>> {
 
 impl Definition<Arc<dyn Workload>> {
     /// Defines a workload that exists already, and has no parameters.
-    #[doc(hidden)]
     pub fn of_workload(
         word: &'static str,
         about: &'static str,
@@ -355,7 +351,6 @@ impl Registry {
     }
 
     /// See [`Definition::with_unmodified_code`].
-    #[doc(hidden)]
     pub fn runs_unmodified_code(&self, node: &str) -> bool {
         self.node(node).is_some_and(|node| node.is_unmodified_code)
     }
@@ -377,7 +372,6 @@ impl Registry {
     }
 
     /// What the fault of this name declares about itself.
-    #[doc(hidden)]
     pub fn fault_properties(&self, name: &str) -> FaultProperties {
         self.fault(name).map_or(FaultProperties::NONE, |fault| fault.fault_properties)
     }

@@ -2,7 +2,7 @@
 
 mod bounds;
 mod build;
-pub(crate) mod drawn;
+pub mod drawn;
 mod error;
 mod exit_guard;
 mod fault_effects;
@@ -11,8 +11,8 @@ mod isolated;
 mod metrics;
 mod options;
 mod resumable;
-pub(crate) mod setup;
-pub(crate) mod simulate;
+pub mod setup;
+pub mod simulate;
 mod third_party;
 mod tokio_rng;
 mod upgrade;

@@ -5,7 +5,7 @@
 
 pub(crate) mod bounds;
 mod checks;
-pub(crate) mod date;
+pub mod date;
 mod fault_limits;
 mod faults;
 mod hosts;
@@ -28,29 +28,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
+pub(crate) use faults::check_client_target;
+use hardware::draw::RandomStreams;
+use hardware::profile::Profile;
+use hardware::tolerance::CorruptionBudgets;
 use host::settings::Settings;
 use host::unit::Ratio;
+use names::{Choices, Names};
+use settings::{CommonNodeSettings, pick_values};
+use tables::{ComputationSetting, ShowsSection, read_listed, read_optional};
 
 use crate::check::{CheckSettings, FinalFault, Measure};
 use crate::claims::Claims;
 use crate::condition::{parse_quantity, validate_quantity};
 use crate::costs::CostStore;
-use crate::doc::{EffectiveSetting, Problem, RawValue, SettingsReader, TomlDoc};
-use crate::draw::RandomStreams;
 use crate::engine::placement::Placement;
-use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::{FaultSpec, FiredFault, Swarm};
-use crate::profile::Profile;
 use crate::registry::{
     BootFn, CheckDefinition, Definition, Params, PropertyKind, Registry, did_you_mean,
     unknown_name_error,
 };
 use crate::trigger::TriggerSource;
 use crate::workload::Workload;
-pub(crate) use faults::check_client_target;
-use names::{Choices, Names};
-use settings::{CommonNodeSettings, pick_values};
-use tables::{ComputationSetting, ShowsSection, read_listed, read_optional};
 
 /// The name of the table that holds a scenario's full-scale settings.
 pub const FULL_SCALE_TABLE: &str = "full";
@@ -209,7 +209,6 @@ pub struct Scenario {
 impl Scenario {
     /// Whether the scenario runs programs and lists no checks. Its clients then need not print
     /// operations for the default check to compare.
-    #[doc(hidden)]
     pub fn has_only_optional_checks(&self) -> bool {
         self.cluster.node.0 == "program" && self.check_settings.uses_default_checks
     }
@@ -379,21 +378,18 @@ impl Scenario {
     }
 
     /// The values that this seed picks from `[cluster.draw]`.
-    #[doc(hidden)]
     pub fn drawn_node_settings(&self, streams: &RandomStreams) -> Params {
         let choices = [&self.choices, &self.common_node_settings.choices];
         choices.into_iter().flat_map(|choices| pick_values(choices, streams)).collect()
     }
 
     /// The values that this seed picks from `[vars]`.
-    #[doc(hidden)]
     pub fn drawn_variables(&self, streams: &RandomStreams) -> Params {
         let drawn = self.names.drawn_variables(streams);
         drawn.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     /// The trigger of the `[[fault]]` entry that `fault` was drawn from.
-    #[doc(hidden)]
     pub fn trigger_of(&self, fault: &FiredFault) -> Option<TriggerSource> {
         let (index, repetition) = fault.origin;
         let entry =

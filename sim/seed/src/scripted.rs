@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use record::event::KernelEvent;
+
 use crate::Time;
-use crate::event::KernelEvent;
 use crate::fault::{Fault, FaultControl};
 use crate::shared::RunHandle;
 use crate::workload::Client;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use host::backend::BoxFuture;
+use performance::critical_path::Tracer;
 
-use crate::critical_path::Tracer;
 use crate::panics::catch_node_panic;
 use crate::ready::{wake_task_from_waker, with_run_queue};
 use crate::shared::RunHandle;

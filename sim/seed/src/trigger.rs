@@ -5,9 +5,9 @@ use std::fmt;
 
 use host::settings::{Setting, SettingField};
 use host::{Event, LinePattern};
+use record::site::SiteId;
 
 use crate::condition::MetricCondition;
-use crate::site::SiteId;
 use crate::spelling::{unknown_name_error, unknown_name_hint};
 use crate::world::DiskEvent;
 

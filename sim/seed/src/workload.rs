@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use host::settings::Setting;
 use host::{Host, Members};
+use record::event::{ClientEvent, OpOutcome};
 
-use crate::event::{ClientEvent, OpOutcome};
-use crate::internal::{FirstStart, ObservedAttempt, OpenRequest, ProbeStage};
+use crate::control::FirstStart;
 use crate::mask::SkippedOps;
 use crate::observe::ObservedActivity;
+use crate::service::{ObservedAttempt, OpenRequest, ProbeStage};
 use crate::shared::RunHandle;
 pub use crate::world::{RetryOverride, RetryOverrides};
 
@@ -41,14 +42,12 @@ pub trait Workload: Send + Sync {
         false
     }
     /// The check without which the workload's result would be ignored. The scenario gets it.
-    #[doc(hidden)]
     fn required_check(&self) -> Option<&'static str> {
         None
     }
 
     /// Whether faults may target its clients. [`WorkloadRun::load`] is then called again after a
     /// client's host has restarted, and must return once [`Client::is_stopping`].
-    #[doc(hidden)]
     fn accepts_faults(&self) -> bool {
         false
     }
@@ -117,49 +116,40 @@ pub trait WorkloadRun: Send + Sync {
         None
     }
     /// Whether the workload has an `inspect`.
-    #[doc(hidden)]
     fn has_inspection(&self) -> bool {
         false
     }
     /// Reads after the heal, before any client writes again.
-    #[doc(hidden)]
     fn inspect(self: Arc<Self>, _client: Client) -> ClientFuture {
         Box::pin(async {})
     }
     /// Restarts a client, and completes when it has been served or has given up.
-    #[doc(hidden)]
     fn probe_service(self: Arc<Self>, _client: Client, _stage: ProbeStage) -> ClientFuture {
         Box::pin(async {})
     }
     /// The oldest open request of a client of the load phase that may wait without a timeout.
-    #[doc(hidden)]
     fn open_request(&self, _client_number: u64, _now_ns: u64) -> Option<OpenRequest> {
         None
     }
     /// The requests that a client has sent since the last operation that it printed in the short form.
-    #[doc(hidden)]
     fn take_unprinted_attempt(&self, _client_number: u64, _now_ns: u64) -> Option<ObservedAttempt> {
         None
     }
     /// Whether a workload of the load phase also has a `prepare`.
-    #[doc(hidden)]
     fn has_preparation(&self) -> bool {
         false
     }
 
     /// Runs alone, before the load phase.
-    #[doc(hidden)]
     fn prepare(self: Arc<Self>, client: Client) -> ClientFuture {
         self.load(client)
     }
 
     /// Whether the workload has a `final_command`.
-    #[doc(hidden)]
     fn has_final_command(&self) -> bool {
         false
     }
     /// Runs after everything else.
-    #[doc(hidden)]
     fn final_command(self: Arc<Self>, _client: Client) -> ClientFuture {
         Box::pin(async {})
     }
@@ -209,7 +199,6 @@ impl RunInspector {
 
     /// Records that a workload has had no success under the faults. A run without them then decides
     /// whether they are the reason.
-    #[doc(hidden)]
     pub fn report_starved_workload(self) {
         self.0.try_world().into_iter().for_each(|mut it| it.run_status.has_starved_workload = true);
     }
@@ -240,38 +229,32 @@ impl Client {
     }
 
     /// The scenario's `settle`: how long the cluster may take to recover.
-    #[doc(hidden)]
     pub fn settle_timeout(&self) -> Duration {
         self.settle
     }
 
     /// The scenario's `duration`, which unlike the length of the load is the same for a shrunk plan.
-    #[doc(hidden)]
     pub fn scenario_load_duration(&self) -> Duration {
         self.scenario_duration
     }
 
     /// Whether the scenario has the check `service_recovers`.
-    #[doc(hidden)]
     pub fn must_be_served(&self) -> bool {
         self.must_be_served
     }
 
     /// Whether, as a new client, it must not see the files that it has left on its host.
-    #[doc(hidden)]
     pub fn restarts_on_fresh_files(&self) -> bool {
         self.first_start == Some(FirstStart::OnFreshFiles)
     }
 
     /// Whether the load runs for a second time, in a control run that counts its errors.
-    #[doc(hidden)]
     pub fn is_load_renewed(&self) -> bool {
         self.is_renewed
     }
 
     /// Whether the node is down or paused, or a link between it and another node is blocked. Only the
     /// length of the load may depend on this.
-    #[doc(hidden)]
     pub fn is_node_impaired(&self, name: &str) -> bool {
         let Some(world) = self.run_handle.try_world() else { return false };
         let hosts = &world.env.hosts;
@@ -284,35 +267,30 @@ impl Client {
     }
 
     /// What each node has done since the start of the run.
-    #[doc(hidden)]
-    pub fn node_activity(&self) -> Vec<crate::internal::NodeActivity> {
+    pub fn node_activity(&self) -> Vec<crate::service::NodeActivity> {
         let Some(world) = self.run_handle.try_world() else { return Vec::new() };
         let hosts = &world.env.hosts;
         hosts.node_indices().map(|node| hosts[node].activity).collect()
     }
 
     /// The number of files on a node's disk.
-    #[doc(hidden)]
     pub fn node_file_count(&self, node: usize) -> u64 {
         let world = self.run_handle.try_world();
         world.map_or(0, |world| world.storage.disk(node).file_count_with_prefix("") as u64)
     }
 
     /// Whether the scenario forbids stale reads, so that a client must not wait for a replica.
-    #[doc(hidden)]
     pub fn requires_fresh_reads(&self) -> bool {
         self.requires_fresh_reads
     }
 
     /// The nodes that are cut off from the others in [`ProbeStage::WithMinorityCutOff`].
-    #[doc(hidden)]
     pub fn cut_off_hosts(&self) -> &[String] {
         &self.cut_off_hosts
     }
 
     /// Whether any node has just got an injected error. An error reply may then mean anything. Only
     /// what a client records may depend on this, not what it sends.
-    #[doc(hidden)]
     pub fn has_recent_injected_error(&self) -> bool {
         self.run_handle.try_world().is_some_and(|world| {
             let hosts = &world.env.hosts;
@@ -321,26 +299,22 @@ impl Client {
     }
 
     /// Whether the seed's soak has begun. Its operations are limited, so the client should pace them.
-    #[doc(hidden)]
     pub fn is_soaking(&self) -> bool {
         self.run_handle.try_world().is_some_and(|world| world.run_status.soak_ends_at.is_some())
     }
 
     /// A random stream that is the same for all clients of this workload.
-    #[doc(hidden)]
     pub fn workload_rng(&self, name: &str) -> host::Rng {
         let streams = self.run_handle.try_world().map(|world| world.env.rng_streams);
         streams.unwrap_or_default().stream(name, self.number - self.index, u64::MAX)
     }
 
     /// How long an attempt that has begun by its deadline may continue.
-    #[doc(hidden)]
     pub fn last_attempt_timeout(&self) -> Duration {
         self.settle.max(self.load_duration)
     }
 
     /// Records whether this client is new and waits for service.
-    #[doc(hidden)]
     pub fn set_waiting_for_service(&self, is_waiting: bool) {
         let waiting = &mut self.run_handle.world().run_status.waiting_new_clients;
         waiting.retain(|number| *number != self.number);
@@ -348,7 +322,6 @@ impl Client {
     }
 
     /// Whether a fault has asked the client's host to stop.
-    #[doc(hidden)]
     pub fn is_stopping(&self) -> bool {
         self.run_handle
             .try_world()
@@ -356,13 +329,11 @@ impl Client {
     }
 
     /// Whether any program has reported `setup_complete`.
-    #[doc(hidden)]
     pub fn is_setup_complete(&self) -> bool {
         self.run_handle.history().readiness.is_setup_complete
     }
 
     /// Whether every node is ready, or has completed its job.
-    #[doc(hidden)]
     pub fn is_cluster_ready(&self) -> bool {
         let world = self.run_handle.world();
         let history = self.run_handle.history();
@@ -374,33 +345,28 @@ impl Client {
     }
 
     /// Whether any new client waits for service.
-    #[doc(hidden)]
     pub fn is_any_waiting_for_service(&self) -> bool {
         !self.run_handle.world().run_status.waiting_new_clients.is_empty()
     }
 
     /// Restarts the timeout of the read-back phase. Call it at most once per key, so that the phase ends.
-    #[doc(hidden)]
     pub fn record_read_back_progress(&self) {
         let mut world = self.run_handle.world();
         world.run_status.read_back_progress_at = world.now();
     }
 
     /// The time since the read-back began, or any client last recorded progress in it.
-    #[doc(hidden)]
     pub fn time_since_read_back_progress(&self) -> Duration {
         let world = self.run_handle.world();
         Duration::from_nanos(world.now() - world.run_status.read_back_progress_at)
     }
 
     /// Records which threads are blocked now, in case the run ends with a liveness failure.
-    #[doc(hidden)]
     pub fn record_blocked_threads(&self) {
         crate::blocked::record_blocked_threads(self.run_handle);
     }
 
     /// Ends the load phase as its deadline would.
-    #[doc(hidden)]
     pub fn end_load_phase(&self) {
         let mut world = self.run_handle.world();
         world.run_status.is_load_cut_short = true;
@@ -408,13 +374,11 @@ impl Client {
     }
 
     /// Lets the test call madsim's `Handle::create_node` from its next poll on.
-    #[doc(hidden)]
     pub fn allow_created_nodes(&self) {
         self.run_handle.world().madsim_usage.allows_created_nodes = true;
     }
 
     /// Kills the client's madsim tasks after this poll.
-    #[doc(hidden)]
     pub fn end_madsim_tasks(&self) {
         self.run_handle.world().env.hosts.count_client_exit(self.host_index);
     }

@@ -9,16 +9,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Barrier, OnceLock};
 use std::time::Duration;
 
+use explain::explanation::{Explainer, ExplanationBudget};
+use explain::investigation::find_needed_faults;
+use explain::loss_cause::add_power_loss_note;
 use host::Host;
-use kernel::explanation::{Explainer, ExplanationBudget};
-use kernel::internal::Cancellation;
-use kernel::investigation::find_needed_faults;
-use kernel::loss_cause::add_power_loss_note;
-use kernel::outcome::Outcome;
-use kernel::registry::{NoParams, define_node};
-use kernel::run::{Hooks, Options, RunError, leak, run_seed};
-use kernel::scenario::Scenario;
-use kernel::session::Session;
+use runner::session::Session;
+use seed::cancellation::Cancellation;
+use seed::outcome::Outcome;
+use seed::registry::{NoParams, define_node};
+use seed::run::{Hooks, Options, RunError, leak, run_seed};
+use seed::scenario::Scenario;
 
 use super::project::Project;
 use crate::tank;

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use kernel::doc::{SettingsReader, TomlDoc};
+use config::doc::{SettingsReader, TomlDoc};
 use serde_json::Value;
 
 use crate::program::{project_root, run_json, run_scenario, scratch_dir};

@@ -11,13 +11,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use kernel::draw::RandomStreams;
-use kernel::library::{Library, LoadError};
-use kernel::plan::Plan;
-use kernel::registry::{Registry, define_node};
-use kernel::run::leak;
+use hardware::draw::RandomStreams;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use runner::library::{Library, LoadError};
+use seed::plan::Plan;
+use seed::registry::{Registry, define_node};
+use seed::run::leak;
 
 use crate::program::{assert_golden, project_root, scratch_dir, wavetank_command};
 

@@ -3,12 +3,13 @@
 use std::process::Command;
 use std::time::Duration;
 
-use host::doc::TomlDoc;
-use host::text::shell_quote;
-use kernel::internal::{Table, USUAL_FAILOVER, Value, default_faults};
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::session::Session;
+use config::doc::TomlDoc;
 use proptest::prelude::*;
+use runner::builder::{Table, Value};
+use runner::default_faults::{USUAL_FAILOVER, default_faults};
+use runner::session::Session;
+use seed::run::{Hooks, Options, run_seed};
+use util::shell::shell_quote;
 
 use crate::program::scratch_dir;
 
@@ -58,7 +59,7 @@ fn built_scenario_and_its_file_give_the_same_run() {
         .append("fault", faults.into_iter().map(|it| it.set("chance", "100%")));
     let file = scratch_dir("built").join("built.toml");
     std::fs::write(&file, built.to_toml()).unwrap();
-    let session = Session::new(kernel::run::leak(crate::tank::builtin_registry()));
+    let session = Session::new(seed::run::leak(crate::tank::builtin_registry()));
     let session = session.with_built_scenario("built", built);
     let [from_table, from_file] = ["built", file.to_str().unwrap()].map(|name| {
         let scenario = session.load_scenario(name, &[]).unwrap();

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use kernel::doc::TomlDoc;
+use config::doc::TomlDoc;
 
 use crate::program::{project_root, run_wavetank, run_with_fake_redis};
 use crate::test_dir::TestDir;

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kernel::plan::Plan;
+use seed::plan::Plan;
 use serde_json::Value;
 
 use crate::program::{
@@ -145,7 +145,7 @@ fn known_failures_of_format_3_open_whole() {
     let path = released_sample_path("known_3.jsonl");
     let text = fs::read_to_string(&path).unwrap();
     assert!(text.contains("\"causes\"") && text.contains("\"swarm_of\""));
-    assert_eq!(kernel::sweep::known::KnownFailures::read(&path).unwrap().to_text(), text);
+    assert_eq!(sweep::known::KnownFailures::read(&path).unwrap().to_text(), text);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn sweep_metric_values(scenario: &str, seeds: u64, sets: &[&str], metric: &str) 
 }
 
 fn quantile(sorted: &[f64], fraction: f64) -> f64 {
-    *host::statistics::quantile(sorted, (fraction * 1e6).round() as u64).expect("there are values")
+    *util::statistics::quantile(sorted, (fraction * 1e6).round() as u64).expect("there are values")
 }
 
 fn mean(all: &[f64]) -> f64 {

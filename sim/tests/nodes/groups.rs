@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Chunks, Host, Members};
-use kernel::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
-use kernel::library::Library;
-use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{CheckDefinition, PropertyKind, Registry, define_node};
-use kernel::run::{Hooks, Options, leak, run_seed};
 use raft_driver::event::RaftEvent;
 use raft_driver::{Config, Raft, SnapshotImage, StateMachine};
+use runner::library::Library;
+use seed::check::{Check, CheckView, Finding, Measure, MetricUnit, ObservedEvent};
+use seed::outcome::{Outcome, Verdict};
+use seed::registry::{CheckDefinition, PropertyKind, Registry, define_node};
+use seed::run::{Hooks, Options, leak, run_seed};
 
 use crate::bystander;
 

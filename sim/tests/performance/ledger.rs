@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Chunks, Conn, DeliveryMode, Host, IoClass, Members, Mutex, OpenMode, Work};
-use kernel::event::OpOutcome;
-use kernel::library::Library;
-use kernel::observe::{RunObservers, idle_observer};
-use kernel::outcome::Outcome;
-use kernel::registry::{NoParams, Registry, define_node, define_workload};
-use kernel::run::{Hooks, Options, leak, run_seed};
-use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use record::event::OpOutcome;
+use runner::library::Library;
+use seed::observe::{RunObservers, idle_observer};
+use seed::outcome::Outcome;
+use seed::registry::{NoParams, Registry, define_node, define_workload};
+use seed::run::{Hooks, Options, leak, run_seed};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio_real::sync::oneshot;
 
 use super::experiment::Costs;

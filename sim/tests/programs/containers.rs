@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kernel::outcome::exit;
+use seed::outcome::exit;
 
 use crate::c_compiler::cc;
 use crate::program::project_root;

@@ -126,7 +126,7 @@ fn a_search_can_lose_a_request_or_kill_its_server_silently() {
     };
     assert_under(&directory, faults, 0, &[]);
     let aim = |kind: &str, site| {
-        let site = kernel::internal::SiteId::of(site);
+        let site = record::site::SiteId::of(site);
         let run = format!("run s.toml --logs --seed 0/1:{kind}@{site}.1");
         counts(&assert_output(&directory, &run, 0, &[]))
     };
@@ -175,7 +175,7 @@ fn a_search_spares_exempt_hosts_in_a_choice_of_names() {
     let directory = write_services("deploy_aimed_choice", "volumes: {v: {}}", &services);
     let fault = format!("{FULL_DISK}; on = '{{store}}|{{store}}'; chance = '0.01%'");
     assert_under(&directory, &fault, 0, &[]);
-    let site = kernel::internal::SiteId::of("write v/log (append) in the first boot");
+    let site = record::site::SiteId::of("write v/log (append) in the first boot");
     let run = format!("run s.toml --logs --seed 0/1:disk_full@{site}.1");
     assert_output(&directory, &run, 0, &["gave up"]);
     let exempt = format!("{run} --set cluster.group.store.fault_free=on");

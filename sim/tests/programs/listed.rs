@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kernel::registry::PropertyKind;
+use seed::registry::PropertyKind;
 use serde_json::Value;
 
 use crate::program::run_json;

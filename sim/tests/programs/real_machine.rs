@@ -9,7 +9,7 @@ use crate::programs::clusters::{assert_output, write_cluster};
 use crate::programs::faulted_host::write_faulted;
 
 /// The exit code of a run that was aborted at a limit.
-const ABORTED: i32 = kernel::outcome::exit::LIMIT;
+const ABORTED: i32 = seed::outcome::exit::LIMIT;
 
 /// Runs the scenario with the shell command `prefix` before it, and returns the output.
 fn run_after(directory: &Path, prefix: &str) -> String {

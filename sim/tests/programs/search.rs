@@ -195,7 +195,7 @@ fn shards_merge_and_a_later_search_starts_with_new_sites() {
         dir.write_file("sites.txt", &format!("# wavetank sites 1\n{}", lines.collect::<String>()));
         let (runs, _) = sweep(&dir, "--seeds 100..110 --search=sites.txt");
         let first_aim = runs.iter().find_map(|run| run["replay_seed"].as_str()).unwrap();
-        let site = kernel::internal::SiteId::of(new_site).to_string();
+        let site = record::site::SiteId::of(new_site).to_string();
         assert!(first_aim.split('@').nth(1).unwrap().starts_with(&site), "{first_aim}");
     }
 }

@@ -12,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::{Arc, OnceLock};
 
-use kernel::claims::accept::scale_constant;
-use kernel::claims::audit::{audit, sibling_scenario_pairs};
-use kernel::claims::figure::is_same_quantity;
-use kernel::claims::layout::ReportLayout;
-use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
-use kernel::library::Library;
-use kernel::registry::Registry;
-use kernel::run::{Hooks, Options, leak, run_seed};
-use kernel::scenario::Scenario;
+use runner::claims::accept::scale_constant;
+use runner::claims::audit::{audit, sibling_scenario_pairs};
+use runner::claims::figure::is_same_quantity;
+use runner::claims::layout::ReportLayout;
+use runner::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
+use runner::library::Library;
+use seed::registry::Registry;
+use seed::run::{Hooks, Options, leak, run_seed};
+use seed::scenario::Scenario;
 
 use crate::program::{
     assert_golden, project_root, run_json, run_wavetank, scratch_dir, wavetank_command,
@@ -44,7 +44,7 @@ fn all_scenarios() -> Vec<Arc<Scenario>> {
     scenario_library().scenario_names().iter().map(|name| load_scenario(name, &[])).collect()
 }
 
-fn format_problems(problems: &[kernel::doc::Problem]) -> String {
+fn format_problems(problems: &[config::doc::Problem]) -> String {
     problems.iter().map(|p| format!("{p}\n")).collect()
 }
 
@@ -113,7 +113,7 @@ fn siblings_may_differ_only_in_what_the_report_varies() {
 fn simulate_predicted_claims(scenario: &Arc<Scenario>) -> BTreeMap<String, f64> {
     let outcome = run_seed(scenario, registry(), &Options::seed(0), Hooks::default())
         .expect("the scenario runs");
-    let metric = |name: &str| outcome.measure(name).map(kernel::check::Measure::number);
+    let metric = |name: &str| outcome.measure(name).map(seed::check::Measure::number);
     let value_of = |row: &ClaimRow| match &row.simulated {
         SimulatedQuantity::Measure(name, _) => metric(name),
         SimulatedQuantity::Order(names, _) => match (names.first()?, names.last()?) {

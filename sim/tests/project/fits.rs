@@ -1,8 +1,8 @@
 //! Tests the constants that are fitted to published reports: each has a range, a run far outside it
 //! says so, and the figures that a fitted constant once contradicted are predicted.
 
-use kernel::doc::RawValue;
-use kernel::library::Library;
+use config::doc::RawValue;
+use runner::library::Library;
 
 use crate::program::run_scenario;
 use crate::tank;
@@ -15,7 +15,7 @@ const WARNING: &str = "`cost.snapshot_serialize.per_mb` was fitted on jobs of 52
 
 #[test]
 fn every_fitted_constant_has_a_range() {
-    let library = Library::discover(kernel::run::leak(tank::builtin_registry()));
+    let library = Library::discover(seed::run::leak(tank::builtin_registry()));
     let mut fitted_count = 0;
     for profile in library.profile_names() {
         let doc = library.profile(&profile).unwrap();

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::doc::{RawValue, TomlDoc};
-use kernel::library::Library;
-use kernel::registry::Registry;
+use config::doc::{RawValue, TomlDoc};
+use runner::library::Library;
+use seed::registry::Registry;
 
 use crate::tank;
 
@@ -22,7 +22,7 @@ const CITED_SETTING_DEFAULTS: [(&str, &str); 6] = [
 
 /// Returns every constant of every profile, as [profile, name, value, origin].
 fn all_profile_constants() -> Vec<[String; 4]> {
-    let registry: &'static Registry = kernel::run::leak(tank::builtin_registry());
+    let registry: &'static Registry = seed::run::leak(tank::builtin_registry());
     let library = Library::discover(registry);
     let mut all = Vec::new();
     for profile in library.profile_names() {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use cli::internal::{Topic, reference_entries, render_pages};
+use cli::reference::entries;
+use cli::render::reference::Topic;
+use cli::render::reference::markdown::render_pages;
 
 use crate::program::{project_root, run_scenario};
 use crate::test_dir::TestDir;
@@ -12,7 +14,7 @@ use crate::update;
 #[test]
 fn reference_pages_match_their_golden_files() {
     let directory = project_root().join("sim/docs/reference");
-    for (file, text) in render_pages(&reference_entries(&catalog::registry())) {
+    for (file, text) in render_pages(&entries(&catalog::registry())) {
         let path = directory.join(file);
         if update::is_update_mode() {
             fs::write(&path, &text).unwrap();
@@ -24,7 +26,7 @@ fn reference_pages_match_their_golden_files() {
 
 #[test]
 fn every_name_setting_and_flag_has_a_description() {
-    let entries = reference_entries(&catalog::registry());
+    let entries = entries(&catalog::registry());
     assert!(entries.len() > 500, "only {} entries", entries.len());
     // An unpaired backtick would turn the rest of the text into code.
     let is_valid = |text: &str| {
@@ -69,7 +71,7 @@ fn every_accepted_scenario_key_is_described() {
 
     // `document` is an older spelling of `report`.
     let mut described = BTreeSet::from(["claim.document".to_string()]);
-    for entry in reference_entries(&catalog::registry()) {
+    for entry in entries(&catalog::registry()) {
         let table = match (entry.topic, entry.name.as_str()) {
             (Topic::Node, "store") => "cluster.config",
             (Topic::Workload, "kv_write") => "workload",

@@ -4,9 +4,9 @@
 
 use std::fs;
 
+use hardware::draw::RandomStreams;
 use host::Rng;
-use kernel::draw::RandomStreams;
-use kernel::study::statistics::{SummaryStatistics, paired_mean_difference, percent_reduction};
+use study::statistics::{SummaryStatistics, paired_mean_difference, percent_reduction};
 
 use crate::program::{parse_json_lines, run_json, scratch_dir};
 

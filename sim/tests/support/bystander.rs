@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::event::OpOutcome;
-use kernel::registry::{Definition, NoParams, define_workload};
-use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use record::event::OpOutcome;
+use seed::registry::{Definition, NoParams, define_workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 /// Returns the registry entry of the `bystander` workload.
 pub fn bystander_registry_entry() -> Definition<Arc<dyn Workload>> {

@@ -90,7 +90,7 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
             &format!("{} --known @/{first}.jsonl --remember", restamp_bug_sweep_args(first)),
             false,
         );
-        kernel::sweep::kind::read_known_failures(&dir.join(format!("{first}.jsonl"))).unwrap()
+        sweep::kind::read_known_failures(&dir.join(format!("{first}.jsonl"))).unwrap()
     };
     seeds::seed_with_property("restamped_entries", (0..400).step_by(8), |first| {
         let found = kinds(first);

@@ -14,7 +14,7 @@ use std::process::{Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kernel::digest::Digest;
+use record::digest::Digest;
 use serde_json::Value;
 
 use crate::program::{parse_json_lines, project_root, scratch_dir, wavetank_command};

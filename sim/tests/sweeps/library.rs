@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kernel::outcome::exit;
-use kernel::session::Session;
-use kernel::sweep::{ResultsDirectory, SeedIsolation, Sweep, SweepConfig, SweepEvent};
+use runner::session::Session;
+use seed::outcome::exit;
+use sweep::{ResultsDirectory, SeedIsolation, Sweep, SweepConfig, SweepEvent};
 
 use crate::program;
 
 const SCENARIO_NAME: &str = "cold_start_elects";
 
 fn new_session() -> Session {
-    Session::new(kernel::run::leak(crate::tank::builtin_registry()))
+    Session::new(seed::run::leak(crate::tank::builtin_registry()))
 }
 
 fn sweep_config(test: &str, seeds: u64) -> SweepConfig {
@@ -90,5 +90,5 @@ fn missing_worker_entry_point_is_reported() {
     // runs any test.
     config.run_spec.track_coverage = true;
     let error = Sweep::new(&new_session(), config).unwrap().run().err().expect("no worker starts");
-    assert!(error.message.contains("kernel::serve_if_worker"), "{error}");
+    assert!(error.message.contains("sweep::worker::serve_if_worker"), "{error}");
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use kernel::result_store::{add_checksum, verify_and_strip_checksum};
+use runner::result_store::{add_checksum, verify_and_strip_checksum};
 use serde_json::{Value, json};
 
 use crate::program::project_root;

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use kernel::check::{
+use runner::library::Library;
+use seed::check::{
     Check, CheckView, Conclusion, ExcusedViolations, Finding, LivenessStatus, Measure,
     ObservedEvent,
 };
-use kernel::library::Library;
-use kernel::outcome::Outcome;
-use kernel::registry::{CheckDefinition, MakeCheck, Registry};
-use kernel::run::{Options, leak};
+use seed::outcome::Outcome;
+use seed::registry::{CheckDefinition, MakeCheck, Registry};
+use seed::run::{Hooks, Options, leak, run_seed};
 
 use crate::tank;
 
@@ -18,7 +18,7 @@ use crate::tank;
 struct UnfilteredCheck(Box<dyn Check>);
 
 impl Check for UnfilteredCheck {
-    fn configure(&mut self, settings: &kernel::check::CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &seed::check::CheckSettings) -> Result<(), String> {
         self.0.configure(settings)
     }
 
@@ -46,7 +46,7 @@ impl Check for UnfilteredCheck {
         self.0.excused()
     }
 
-    fn evidence(&self, view: &CheckView<'_>) -> kernel::evidence::CheckEvidence {
+    fn evidence(&self, view: &CheckView<'_>) -> record::evidence::CheckEvidence {
         self.0.evidence(view)
     }
 
@@ -144,10 +144,11 @@ fn unsubscribed_events_do_not_affect_any_check() {
             for seed in 0..seeds {
                 let bugs = if bug.is_empty() { vec![] } else { vec![bug.to_string()] };
                 let options = || Options { plants: bugs.clone(), ..Options::seed(seed) };
-                let with_filter =
-                    run(&with_filter, filtered, &options()).expect("the scenario runs");
+                let with_filter = run_seed(&with_filter, filtered, &options(), Hooks::default())
+                    .expect("the scenario runs");
                 let without_filter =
-                    run(&without_filter, unfiltered, &options()).expect("the scenario runs");
+                    run_seed(&without_filter, unfiltered, &options(), Hooks::default())
+                        .expect("the scenario runs");
                 assert_eq!(
                     format_outcome(&with_filter),
                     format_outcome(&without_filter),

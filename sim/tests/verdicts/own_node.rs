@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::{Chunks, Conn, DeliveryMode, File, Host, InjectedBug, IoClass, Members, OpenMode};
-use kernel::event::OpOutcome;
-use kernel::library::Library;
-use kernel::observe::RunObservers;
-use kernel::outcome::{Outcome, Verdict};
-use kernel::registry::{NoParams, Registry, define_node, define_workload};
-use kernel::run::{Hooks, Options, leak, run_seed};
-use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use record::event::OpOutcome;
+use runner::library::Library;
+use seed::outcome::{Outcome, Verdict};
+use seed::registry::{NoParams, Registry, define_node, define_workload};
+use seed::run::{Hooks, Options, leak, run_seed};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::program::scratch_dir;
 

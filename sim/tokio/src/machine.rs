@@ -21,27 +21,27 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use blocking_pool::BlockingPool;
+use disk::Disk;
 use filesystem::CrashModel;
 use harness::mode::Contact;
 use harness::names::{HostNames, ip_of};
 use harness::server::ServerBoot;
 use host::backend::{Backend, OpFuture};
-use host::internal::certificates::certificate_hint;
 use host::unit::nanos;
 use host::{Host, Mutex, Rng, Wall};
 use madsim::task::NodeId;
-use seed::internal::{StdClock, StdClocks};
-use tokio::sync::{oneshot, watch};
-
-use crate::libc_hooks::statics;
-use blocking_pool::BlockingPool;
-use disk::Disk;
 use output::Output;
 use poller::Poller;
 use ports::Ports;
 use replies::Replies;
 use resource::Resources;
+use seed::std_clocks::{StdClock, StdClocks};
+use tokio::sync::{oneshot, watch};
+use util::certificates::certificate_hint;
 use watchdog::Watchdog;
+
+use crate::libc_hooks::statics;
 
 /// The time that a thread of the blocking pool usually takes to start a job, in nanoseconds.
 const HANDOFF_NS: (u64, u64) = (5_000, 50_000);
@@ -136,7 +136,7 @@ impl Machine {
 
     /// The process that owns the madsim task that is running.
     pub fn of_madsim_task() -> Option<Arc<Machine>> {
-        let node = seed::internal::is_node_code_running().then(madsim::plugin::node)?;
+        let node = seed::panics::is_node_code_running().then(madsim::plugin::node)?;
         BY_MADSIM_NODE.try_with(|machines| machines.borrow().get(&node)?.upgrade()).ok()?
     }
 
@@ -201,14 +201,14 @@ impl Machine {
     /// `unhandled_panic` would drop the other tasks before [`Resources::exit`] can order that.
     pub fn check_panics<T>(&self, work: impl FnOnce() -> T) -> T {
         if self.server.is_some() && self.environment.allows_task_panics {
-            let (result, locations) = seed::internal::locate_caught_panics(work);
+            let (result, locations) = seed::panics::locate_caught_panics(work);
             for location in locations {
                 let text = format!("`allow_task_panics` ignores a panic at {location}");
                 self.host.note(host::NoteKind::Warning, &text);
             }
             return result;
         }
-        seed::internal::propagate_caught_panic(work)
+        seed::panics::propagate_caught_panic(work)
     }
 
     /// Makes this process the owner of the madsim tasks that the current poll spawns.

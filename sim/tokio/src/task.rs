@@ -63,7 +63,7 @@ pub fn block_in_place<F: FnOnce() -> R, R>(work: F) -> R {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
         if text.is_some_and(|text| text.contains("from within a runtime")) {
-            seed::internal::report_escape(format!(
+            seed::escape::report_escape(format!(
                 "waiting for async code in `block_in_place` ({caller}) is not supported in one \
                  process; use `.await`, or {USE_PROCESSES}"
             ));

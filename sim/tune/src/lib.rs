@@ -3,7 +3,7 @@
 //! [`probe`] writes a profile of the user's hosts, [`timeouts`] finds a heartbeat interval and an
 //! election timeout that are stable on them, [`settings`] searches for any settings of any scenario,
 //! and [`compare`] runs the same workload on a real cluster and in simulation. Each takes a config, reports diagnostics through
-//! [`Session::emit_diagnostic`](kernel::session::Session::emit_diagnostic), and returns a result
+//! [`Session::emit_diagnostic`](runner::session::Session::emit_diagnostic), and returns a result
 //! that can be rendered as a [`ReportDocument`](report::layout::ReportDocument) or as JSON.
 //!
 //! This crate is internal to the command line. Its interface may change in any version.

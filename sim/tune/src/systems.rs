@@ -38,7 +38,7 @@ pub fn system_by_name(name: &str) -> Result<&'static TunableSystem, String> {
 
 #[cfg(test)]
 mod tests {
-    use kernel::changes::parse_setting;
+    use runner::changes::parse_setting;
 
     use super::*;
 

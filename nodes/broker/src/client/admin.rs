@@ -28,7 +28,6 @@ use crate::wire::{str_bytes, topic_name};
 
 /// Why an admin request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AdminError {
     /// The request was not sent, because no coordinator could be reached.
     Unsent,
@@ -40,7 +39,6 @@ pub enum AdminError {
 
 /// A committed offset with the fields that Kafka stores beside it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OffsetAndMetadata {
     /// The offset of the next record to consume.
     pub offset: i64,
@@ -59,7 +57,6 @@ impl OffsetAndMetadata {
 
 /// The results of ListGroups and DescribeGroups for one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupDescription {
     /// The state that ListGroups reports, or `None` if it omits the group.
     pub listed_state: Option<String>,

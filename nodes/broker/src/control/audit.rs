@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::command::{ElectionPolicy, MetadataCommand};
 use super::image::MetadataImage;
-use crate::internal::{BrokerSet, BrokerView, MetadataChange, MetadataView, PartitionView};
+use crate::audit::{BrokerSet, BrokerView, MetadataChange, MetadataView, PartitionView};
 use crate::place::PartitionId;
 
 fn broker_set(brokers: &[i32]) -> BrokerSet {

@@ -51,33 +51,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+pub(crate) use alter_partition::AlterPartitionError;
 use bytes::Bytes;
+use command::{CommandResult, ElectionPolicy, MetadataCommand};
+use groups::SharedGroupStore;
 use host::{Host, Members, Mono, Mutex, Task, Thread};
+use image::rejected_result;
+pub(crate) use image::{MetadataImage, PartitionState, TopicImage};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
-use raft_driver::{ProposeError, Raft};
-
-use crate::config::{BrokerSettings, Config};
-use crate::disk_reserve::DiskReserve;
-use crate::event::BrokerEvent;
-use crate::internal::MetadataAudit;
-use crate::rules::InjectedBugs;
-
-pub(crate) use alter_partition::AlterPartitionError;
-pub(crate) use image::{MetadataImage, PartitionState, TopicImage};
+use liveness::BrokerSessions;
 pub(crate) use metadata::MetadataCache;
 pub(crate) use peers::{
     ControllerRequest, ControllerResponse, ControllerResponseFuture, ControllerTransport,
 };
-pub(crate) use settings::TopicOverrides;
-
-use command::{CommandResult, ElectionPolicy, MetadataCommand};
-use groups::SharedGroupStore;
-use image::rejected_result;
-use liveness::BrokerSessions;
 use producers::ProducerIdBlock;
+use raft_driver::{ProposeError, Raft};
+pub(crate) use settings::TopicOverrides;
 use state_machine::MetadataStateMachine;
 use topics::uuid_from_u128;
+
+use crate::audit::MetadataAudit;
+use crate::config::{BrokerSettings, Config};
+use crate::disk_reserve::DiskReserve;
+use crate::event::BrokerEvent;
+use crate::rules::InjectedBugs;
 
 /// The id of the metadata Raft group.
 pub(crate) const METADATA_RAFT_GROUP: u32 = 1;

@@ -19,8 +19,8 @@ use super::ControlPlane;
 use super::command::{CommandResult, MAX_WATERMARKS_PER_COMMAND, MetadataCommand};
 use super::peers::WATERMARK_TAG;
 use super::producers::PRODUCER_ID_BLOCK_SIZE;
+use crate::audit::MetadataAudit;
 use crate::config::UncleanStopPolicy;
-use crate::internal::MetadataAudit;
 
 /// Returns the Kafka error code for a rejected command or an unexpected result.
 pub(super) fn rejection_code(outcome: &CommandResult) -> i16 {

@@ -8,23 +8,22 @@ use std::io;
 
 use bytes::Bytes;
 use host::{Chunks, Host, Thread, Work};
+use kafka_protocol::ResponseError;
 use raft_driver::rope::RopeReader;
 use raft_driver::{
     SnapshotImage as Snapshot, StateMachine, StateMachineFuture, unknown_format_error,
 };
 
-use super::audit;
 use super::command::{CommandResult, MetadataCommand};
-use super::encoding;
 use super::groups::SharedGroupStore;
 use super::image::{MetadataImage, rejected_result};
 use super::metadata::MetadataCache;
+use super::{audit, encoding};
+use crate::audit::MetadataAudit;
 use crate::groups::audit::describe_applied_entry;
 use crate::groups::entry::GroupLogEntry;
 use crate::groups::store::GroupStore;
-use crate::internal::MetadataAudit;
 use crate::rules::InjectedBugs;
-use kafka_protocol::ResponseError;
 
 /// The state machine of the metadata Raft group.
 pub(crate) struct MetadataStateMachine {

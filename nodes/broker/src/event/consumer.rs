@@ -20,7 +20,6 @@ pub(crate) fn format_error(code: i16) -> String {
 
 host::events! {
     /// A change in a consumer's behaviour, or a description of its group.
-    #[non_exhaustive]
     pub enum ConsumerEvent: "consumer" {
         /// A consumer starts to read, or to join its group.
         Starts = "consumer_starts" {

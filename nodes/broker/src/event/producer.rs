@@ -19,4 +19,12 @@ host::events! {
             count: u64,
         } => Fine, "the plan omits {}", count_with_noun(count, "records");
     }
+    impl {
+        fn meaning(&self) -> Option<host::Meaning<'_>> {
+            Some(match *self {
+                Self::Submitted { count } => host::Meaning::WritesQueued(count),
+                Self::OmittedByShrunkPlan { count } => host::Meaning::WritesOmitted(count),
+            })
+        }
+    }
 }

@@ -2,7 +2,6 @@
 
 host::events! {
     /// An event of a broker's startup.
-    #[non_exhaustive]
     pub enum RecoveryEvent: "broker" {
         /// With `unclean_stop = "distrusted"`, the broker found logs but no record of a clean
         /// shutdown. Its registration removes it from every ISR that has another member.

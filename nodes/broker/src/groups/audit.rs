@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::entry::GroupLogEntry;
 use super::store::{GroupStore, StoredGroup};
+use crate::audit::{GroupChange, GroupView, MetadataAudit};
 use crate::coding::PrefixedString;
-use crate::internal::{GroupChange, GroupView, MetadataAudit};
 use crate::place::PartitionId;
 
 /// Describes `entry`, which has been applied to `store`.

@@ -2,7 +2,7 @@
 
 use super::writer::LogWriter;
 use super::{LogShared, PartitionLog};
-use crate::internal::{LogView, ReplicaAudit};
+use crate::audit::{LogView, ReplicaAudit};
 
 impl LogShared {
     /// Reports the state that is derived from the batches.

@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Buf;
 
 use super::AppendError;
+use crate::audit::ProducedBatch;
 use crate::batch::{BatchHeader, RecordBatch};
-use crate::internal::ProducedBatch;
 use crate::rules::InjectedBugs;
 
 /// The number of recent batches tracked per producer.

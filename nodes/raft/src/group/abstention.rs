@@ -21,8 +21,8 @@ use raft::RawNode;
 use raft::eraftpb::{Message, MessageType};
 
 use super::{RaftGroup, is_vote_request};
+use crate::audit::RaftAudit;
 use crate::config::{Config, EmptyDiskVoting};
-use crate::internal::RaftAudit;
 use crate::log::LogStore;
 
 /// Whether a member is abstaining from elections, and until when.

@@ -13,8 +13,8 @@ use raft::{CAMPAIGN_TRANSFER, StateRole};
 
 use super::{RaftGroup, ReadResponder, is_vote_request};
 use crate::ProposeError;
+use crate::audit::RaftAudit;
 use crate::event::RaftEvent;
-use crate::internal::RaftAudit;
 use crate::lease::LeaseStamp;
 use crate::plants::InjectedBugs;
 

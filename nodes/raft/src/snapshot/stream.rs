@@ -17,9 +17,9 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::file::{MAX_SNAPSHOT_BYTES, SnapshotStreamVerifier, snapshot_path};
 use super::read::snapshot_chain_indices;
+use crate::audit::RaftAudit;
 use crate::driver::DriverInput;
 use crate::format::{UNKNOWN_FORMAT_MESSAGE, unknown_format_error};
-use crate::internal::RaftAudit;
 use crate::log::decode_snapshot_position;
 use crate::mailbox::Mailbox;
 use crate::transport::accept::PeerAcceptor;

@@ -1,8 +1,8 @@
 //! Describes the table to the simulator's checks.
 
 use super::KvTable;
+use crate::audit::{Command, Row, TableAudit};
 use crate::command::{ApplyResult, LogEntryCommand};
-use crate::internal::{Command, Row, TableAudit};
 
 impl KvTable {
     /// Describes the entry that was applied last.

@@ -8,13 +8,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kernel::run::{Hooks, run_seed, Options, leak};
+use seed::run::{Hooks, run_seed, Options, leak};
 use host::{Addr, Conn, DeliveryMode, Host, IoClass, Listener, Members, Receiver, Sender, Thread};
-use kernel::check::{Check, CheckView, Finding, ObservedEvent};
-use kernel::event::{ClientEvent, OpOutcome};
-use kernel::library::Library;
-use kernel::registry::{CheckDefinition, NoParams, PropertyKind, Registry, node, workload};
-use kernel::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use record::event::{ClientEvent, OpOutcome};
+use runner::library::Library;
+use seed::registry::{CheckDefinition, NoParams, PropertyKind, Registry, node, workload};
+use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::SeedRunner;
 use crate::jobs::{Connection, Job, PRIMARY_CRASH_AT, PRIMARY_DOWNTIME, SimHost};

@@ -18,19 +18,19 @@
 //! check assumes that such a write may always have been the last. Source: Jepsen's lost-write
 //! checks, etcd's robustness tests.
 
+use record::event::{ClientEvent, KernelEvent};
+use record::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::registry::CheckDefinition;
 
-use crate::common::entry::define_invariant;
-use crate::common::operation::OperationKind;
-use crate::common::rule::BrokenRule;
-use crate::generic::client::history::{
+use crate::client::history::{
     ClientKindDispatch, HostName, KeyAction, KeyHistory, KeyOp, KeyOpId, NodeVerdict,
     RequiredGuarantee,
 };
+use crate::common::entry::define_invariant;
+use crate::common::operation::OperationKind;
+use crate::common::rule::BrokenRule;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "every acknowledged write can be read back after the final fault (by default, all hosts lose \
@@ -305,10 +305,10 @@ impl Check for AckedDurable {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use seed::event::OpOutcome;
+    use record::event::OpOutcome;
 
     use super::*;
-    use crate::generic::client::history::node_tests::{NodeScript, host_name, store_runs};
+    use crate::client::history::node_tests::{NodeScript, host_name, store_runs};
 
     /// Returns the code and the first clause of the script's violation, or an empty string.
     fn violation(script: &NodeScript) -> String {

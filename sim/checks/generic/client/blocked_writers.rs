@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use seed::Time;
-use seed::internal::ObservedAttempt;
+use seed::service::ObservedAttempt;
 
 use super::outage::WriteOutageTracker;
 

@@ -5,8 +5,8 @@
 use seed::check::Check;
 use seed::registry::CheckDefinition;
 
+use crate::client::history::{HistoryCheck, RequiredGuarantee};
 use crate::common::entry::{define_invariant, reject_argument};
-use crate::generic::client::history::{HistoryCheck, RequiredGuarantee};
 
 pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("the operations that clients print satisfy `check.consistency`", make_check);

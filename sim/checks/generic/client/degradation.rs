@@ -6,6 +6,7 @@
 
 mod calm;
 mod growth;
+mod in_sync_sets;
 mod lingering;
 mod slowdown;
 mod warning;
@@ -15,14 +16,16 @@ use std::ops::Range;
 
 use calm::{Operations, Timeline};
 use events::{HistoryEvent, ProgramEvent, ReplyEvent};
+use host::human::format_seconds;
 use host::settings::Setting;
-use host::{Event, LinePattern, NoteKind};
+use host::{Event, LinePattern, Meaning, NoteKind};
 use lingering::OutageTracker;
+use performance::series::OperationClass;
+use record::event::{ClientEvent, KernelEvent, Phase};
+use record::evidence::{CheckEvidence, RunNote};
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, Phase};
-use seed::evidence::{CheckEvidence, RunNote};
-use seed::internal::{ControlResult, ControlRun, OperationClass, format_seconds};
+use seed::control::{ControlResult, ControlRun};
 use seed::registry::CheckDefinition;
 use slowdown::NormalLatencies;
 use warning::Warning;
@@ -31,7 +34,6 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
 use crate::common::operation_log::{Ending, OperationLog};
 use crate::common::statistics::quantile_metrics;
-use crate::optional::{in_sync_set, leadership};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "warns of growth, slowdowns, long outages and elections that no fault explains; measures \
@@ -60,7 +62,7 @@ struct Degradation {
     /// When a node went down or came up, or was asked to transfer its leadership, without a fault.
     upsets_ns: Vec<Time>,
     maintenance_pattern: Option<LinePattern>,
-    isr_shrinks: in_sync_set::Shrinks,
+    isr_shrinks: in_sync_sets::Shrinks,
     soak_began_ns: Option<Time>,
     /// From a replay of a seed that soaks.
     without_faults: Option<NormalLatencies>,
@@ -206,15 +208,7 @@ impl Degradation {
 }
 
 impl Check for Degradation {
-    hears!(
-        KernelEvent,
-        ClientEvent,
-        HistoryEvent,
-        ReplyEvent,
-        ProgramEvent,
-        leadership::Event,
-        in_sync_set::Event
-    );
+    hears!(KernelEvent, ClientEvent, HistoryEvent, ReplyEvent, ProgramEvent; and meanings);
 
     fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
         let pattern = settings.maintenance_when.as_deref();
@@ -223,7 +217,9 @@ impl Check for Degradation {
     }
 
     fn ignores(&self, event: &dyn Event) -> bool {
-        leadership::is_intended_change(event) == Some(false) || in_sync_set::is_irrelevant(event)
+        event
+            .meaning()
+            .is_some_and(|it| !matches!(it, Meaning::IntendedChange | Meaning::InSyncSet { .. }))
     }
 
     fn observe(
@@ -246,7 +242,7 @@ impl Check for Degradation {
             }
         } else if let Some(event) = observed.get() {
             self.on_kernel_event(observed, event, view);
-        } else if leadership::is_intended_change(observed.event) == Some(true)
+        } else if observed.event.meaning() == Some(Meaning::IntendedChange)
             || self.announces_maintenance(observed)
         {
             self.upsets_ns.push(observed.at);

@@ -12,11 +12,11 @@
 //! Metastable Failures in Distributed Systems (2021).
 
 use host::unit::{Ratio, parse_ratio, show_ratio};
+use record::event::{ClientEvent, KernelEvent, OpOutcome};
+use record::evidence::CheckEvidence;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, Measure, ObservedEvent, PhaseTimes};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::CheckEvidence;
-use seed::internal::CommandRuns;
+use seed::command_runs::CommandRuns;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::define_liveness_check;

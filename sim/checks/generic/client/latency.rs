@@ -19,11 +19,14 @@
 use std::collections::BTreeMap;
 
 use events::HistoryEvent;
+use host::Meaning;
+use performance::series::OperationClass;
+use record::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
-use seed::internal::{CommandRuns, ObservedAttempt, OperationClass, ServiceEvent};
+use seed::command_runs::CommandRuns;
 use seed::registry::CheckDefinition;
+use seed::service::{ObservedAttempt, ServiceEvent};
 
 use super::blocked_writers::BlockedWriters;
 use super::outage::WriteOutageTracker;
@@ -32,7 +35,6 @@ use crate::common::entry::{define_metric_group, make_without_argument};
 use crate::common::metric;
 use crate::common::phase::{ends_load, starts_phase};
 use crate::common::statistics::{milli_rate_per_second, quantile_metrics};
-use crate::optional::producer::{self, ProducerBacklogEvent};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "measures clients: write_p50, write_p99, write_max, write_mean, read_p50, read_p99 (latency \
@@ -260,7 +262,13 @@ impl LatencyMetrics {
 }
 
 impl Check for LatencyMetrics {
-    hears!(KernelEvent, ClientEvent, ProducerBacklogEvent, HistoryEvent, ServiceEvent);
+    hears!(KernelEvent, ClientEvent, HistoryEvent, ServiceEvent; and meanings);
+
+    fn ignores(&self, event: &dyn host::Event) -> bool {
+        event
+            .meaning()
+            .is_some_and(|it| !matches!(it, Meaning::WritesQueued(_) | Meaning::WritesOmitted(_)))
+    }
 
     fn observe(
         &mut self,
@@ -313,10 +321,12 @@ impl Check for LatencyMetrics {
                 }
                 self.faults_since_write.observe(observed);
                 self.faults_since_read.observe(observed);
-                if let Some(count) = producer::submitted_record_count(observed) {
-                    self.outage.on_records_queued(observed.at, count);
-                } else if let Some(count) = producer::dropped_record_count(observed) {
-                    self.outage.on_records_dequeued(count);
+                match observed.event.meaning() {
+                    Some(Meaning::WritesQueued(count)) => {
+                        self.outage.on_records_queued(observed.at, count)
+                    }
+                    Some(Meaning::WritesOmitted(count)) => self.outage.on_records_dequeued(count),
+                    _ => {}
                 }
             }
         }

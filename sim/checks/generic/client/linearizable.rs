@@ -7,13 +7,13 @@
 //! did not match is recorded as failed, so it constrains nothing. Not checked: atomicity across the
 //! keys of one range query, and versions (see `read_fresh`).
 
+use record::event::{ClientEvent, KernelEvent};
+use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
+use crate::client::history::{ClientKindDispatch, NodeVerdict, RequiredGuarantee};
 use crate::common::entry::define_invariant;
-use crate::generic::client::history::{ClientKindDispatch, NodeVerdict, RequiredGuarantee};
 
 const LEVEL: RequiredGuarantee = RequiredGuarantee::Linearizable;
 

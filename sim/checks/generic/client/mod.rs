@@ -2,7 +2,7 @@
 
 // Shared by the checks below.
 mod blocked_writers;
-pub(crate) mod history;
+pub mod history;
 mod outage;
 
 cfg_if! {

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seed::Time;
-use seed::internal::ObservedAttempt;
+use seed::service::ObservedAttempt;
 
 use crate::common::cut_off::FinishedWaits;
 

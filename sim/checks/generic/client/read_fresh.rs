@@ -19,17 +19,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use record::event::{ClientEvent, KernelEvent, OpOutcome};
+use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
+use crate::client::history::{ClientKindDispatch, HostName, KeyOp, NodeVerdict, RequiredGuarantee};
 use crate::common::entry::define_invariant;
 use crate::common::operation::OperationKind;
 use crate::common::phase::ends_load;
-use crate::generic::client::history::{
-    ClientKindDispatch, HostName, KeyOp, NodeVerdict, RequiredGuarantee,
-};
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no read returns an older version than one that was acknowledged, or returned by another \
@@ -295,7 +293,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::generic::client::history::node_tests::{NodeScript, host_name, store_runs};
+    use crate::client::history::node_tests::{NodeScript, host_name, store_runs};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2_000))]

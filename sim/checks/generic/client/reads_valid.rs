@@ -2,13 +2,13 @@
 //! clients wrote, and no element more often than it was added. `check.allow_stale_reads` replaces
 //! `linearizable` with it.
 
+use record::event::{ClientEvent, KernelEvent};
+use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::CheckEvidence;
 use seed::registry::CheckDefinition;
 
+use crate::client::history::{ClientKindDispatch, NodeVerdict, RequiredGuarantee};
 use crate::common::entry::define_invariant;
-use crate::generic::client::history::{ClientKindDispatch, NodeVerdict, RequiredGuarantee};
 
 const LEVEL: RequiredGuarantee = RequiredGuarantee::Written;
 

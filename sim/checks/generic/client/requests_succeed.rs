@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use record::event::{ClientEvent, KernelEvent, OpOutcome};
+use record::evidence::CheckEvidence;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome};
-use seed::evidence::CheckEvidence;
-use seed::internal::ServiceEvent;
 use seed::registry::CheckDefinition;
+use seed::service::ServiceEvent;
 
 use crate::common::entry::define_liveness_check;
 use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};

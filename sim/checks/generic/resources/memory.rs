@@ -6,9 +6,9 @@
 //! memory use is higher because of fragmentation and small allocations. The metrics are absent for
 //! nodes that declare none, such as programs and tokio code.
 
+use record::event::KernelEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};

@@ -2,8 +2,8 @@
 //! tested the loss of unsynced data. The check uses the simulator's disk state, not what a node
 //! detects at its next boot. The final power loss does not count.
 
+use record::event::KernelEvent;
 use seed::check::ObservedEvent;
-use seed::event::KernelEvent;
 use seed::registry::CheckDefinition;
 
 use crate::common::counter::event_count_check;
@@ -21,7 +21,7 @@ fn is_unsynced_data_loss(observed: &ObservedEvent<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::common::counter::tests::count_matching_events;
+    use crate::common::counter::count_matching_events;
 
     #[test]
     fn only_power_loss_that_discards_bytes_counts() {

@@ -2,9 +2,9 @@
 //! one node; and of what power losses have discarded. They are absent if the nodes use madsim's files
 //! or sockets, which the models do not see.
 
+use performance::series::Quantity;
+use record::event::KernelEvent;
 use seed::check::{Check, CheckView, Finding, Measure, ObservedEvent};
-use seed::event::KernelEvent;
-use seed::internal::Quantity;
 use seed::registry::CheckDefinition;
 
 use crate::common::entry::{define_metric_group, make_without_argument};

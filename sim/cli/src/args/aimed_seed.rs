@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use kernel::search::AimedRun;
+use sweep::search::AimedRun;
 
 /// Expands the short form in a command line. An invalid one is left for `--seed` to reject.
 pub fn expand_aimed_seed(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {

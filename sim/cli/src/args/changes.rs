@@ -5,8 +5,8 @@ use std::ops::Deref;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use kernel::branch::Branch;
-use kernel::changes::RunOverrides;
+use runner::branch::Branch;
+use runner::changes::RunOverrides;
 
 use super::values::setting;
 

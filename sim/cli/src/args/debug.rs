@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::ArgGroup;
 use host::unit::parse_instant;
-use report::run::logs::{LogPattern, TimeRange};
+use report::run::logs::TimeRange;
+
+use crate::render::grep::LogPattern;
 
 /// Flags that show what programs do, without changing the run.
 #[derive(Clone, Debug, clap::Args)]

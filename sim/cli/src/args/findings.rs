@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use kernel::error::Error;
-use kernel::sweep::{FailurePolicy, InconclusiveTolerance};
 use report::sweep::{BaselineReporter, CiFiles, CiReporter};
+use runner::error::Error;
+use sweep::{FailurePolicy, InconclusiveTolerance};
 
 /// Flags that write CI reports and track known failures.
 #[derive(Clone, Debug, Default, clap::Args)]

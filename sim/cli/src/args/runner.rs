@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use host::unit::{Ratio, Size, parse_duration, parse_ratio};
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::seeds::{Shard, parse_shard};
-use kernel::sweep::{
-    InconclusiveTolerance, ResultsDirectory, ResumeMode, SeedIsolation, SweepConfig,
-};
+use runner::parallel::jobs_or_cpu_count;
+use runner::seeds::{Shard, parse_shard};
+use sweep::{InconclusiveTolerance, ResultsDirectory, ResumeMode, SeedIsolation, SweepConfig};
 
 use super::values::parse_memory_limit;
 

@@ -3,12 +3,12 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use kernel::error::Error;
-use kernel::files::check_writable;
-use kernel::outcome::exit;
-use kernel::search::SiteMemory;
-use kernel::sweep::SweepResult;
 use report::terminal::defer_error;
+use runner::error::Error;
+use runner::files::check_writable;
+use seed::outcome::exit;
+use sweep::SweepResult;
+use sweep::search::SiteMemory;
 
 /// The flag that turns a sweep into a search.
 #[derive(Clone, Debug, clap::Args)]
@@ -62,6 +62,6 @@ pub fn word_after_search(arguments: &[OsString]) -> Option<&str> {
 
 /// The error for `--search FILE`.
 pub fn detached_file_error(file: &str) -> Error {
-    let file = host::text::shell_quote(file);
+    let file = util::shell::shell_quote(file);
     Error::usage(format!("unexpected argument; to give --search a file, write --search={file}"))
 }

@@ -4,9 +4,9 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use host::settings::Setting;
 use host::unit::Size;
-pub use kernel::changes::parse_setting as setting;
-use kernel::crash::CrashModel;
-pub use kernel::seeds::{parse_seed, parse_seed_range};
+pub use runner::changes::parse_setting as setting;
+pub use runner::seeds::{parse_seed, parse_seed_range};
+use storm::crash::CrashModel;
 
 /// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
 pub fn parse_memory_limit(text: &str) -> Result<Size, String> {

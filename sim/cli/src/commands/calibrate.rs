@@ -5,13 +5,13 @@
 
 use std::path::PathBuf;
 
-use kernel::date::today;
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal::{print_stderr, print_stdout};
 use reproduce::calibration;
+use runner::date::today;
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::OutputFormat;
 
@@ -47,7 +47,7 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
     let date = args.date.clone().map_or_else(today, Ok).map_err(Error::usage)?;
     let costs = calibration::run_calibration(session.registry, args.rounds, date)?;
     print_stdout(&match args.format {
-        OutputFormat::Json => kernel::json::to_json_line(&costs),
+        OutputFormat::Json => runner::json::to_json_line(&costs),
         OutputFormat::Human => calibration::render_calibration(&costs),
     });
     if let Some(path) = &args.out {

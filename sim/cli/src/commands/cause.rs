@@ -6,17 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use explain::cause::{CauseSearchConfig, CauseSearchResult};
 use host::unit::parse_duration;
-use kernel::cause::{CauseSearchConfig, CauseSearchResult};
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::outcome::{Outcome, exit};
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::scenario::Scenario;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::ProgressLine;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::history::Trace;
+use seed::outcome::{Outcome, exit};
+use seed::run::{Hooks, Options, run_seed};
+use seed::scenario::Scenario;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -57,7 +57,7 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Short)?;
     let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
     let costs =
-        kernel::internal::save_costs_of_run(session, &scenario, options.seed, &outcome.digest)?;
+        runner::session::save_costs_of_run(session, &scenario, options.seed, &outcome.digest)?;
     let overrides = args.changes.with_costs(costs.as_deref());
     let interrupt = InterruptHandler::install()?;
     let mut config = CauseSearchConfig::default();
@@ -76,13 +76,13 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     };
     let interrupted = interrupt.is_stopped();
     print_stdout(&match args.format {
-        OutputFormat::Json => report::cause::render_json(&result, &outcome),
-        OutputFormat::Human => report::cause::render_text(&result, &outcome, &overrides),
+        OutputFormat::Json => crate::render::cause::render_json(&result, &outcome),
+        OutputFormat::Human => crate::render::cause::render_text(&result, &outcome, &overrides),
     });
     Ok(if interrupted { exit::INTERRUPTED } else { exit::OK })
 }
 
-/// Calls [`kernel::cause::find_cause`] and shows a progress line.
+/// Calls [`explain::cause::find_cause`] and shows a progress line.
 pub fn find_cause_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
@@ -95,7 +95,7 @@ pub fn find_cause_with_progress(
     let stop = || interrupt.is_stopped();
     let mut tick = |done| progress.tick(done, 0);
     let result =
-        kernel::cause::find_cause(session, scenario, options, outcome, config, &stop, &mut tick);
+        explain::cause::find_cause(session, scenario, options, outcome, config, &stop, &mut tick);
     progress.clear();
     result
 }

@@ -2,9 +2,9 @@
 //! make, without running it. The result is only a hint, because programs often work without those
 //! syscalls. A run reports the ones that were really made.
 
-use kernel::error::Error;
-use kernel::outcome::exit;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use seed::outcome::exit;
 
 use crate::args::OutputFormat;
 
@@ -24,8 +24,8 @@ pub fn cmd_check_program(args: &CheckProgramArgs) -> Result<i32, Error> {
     let path = programs::find(&args.program).map_err(Error::usage)?;
     let findings = programs::inspect(&path).map_err(Error::invalid_data)?;
     print_stdout(&match args.format {
-        OutputFormat::Json => report::check_program::render_findings_json(&path, &findings),
-        OutputFormat::Human => report::check_program::render_findings_text(&path, &findings),
+        OutputFormat::Json => crate::render::check_program::render_findings_json(&path, &findings),
+        OutputFormat::Human => crate::render::check_program::render_findings_text(&path, &findings),
     });
     Ok(if findings.gaps.is_empty() { exit::OK } else { exit::NOT_SHOWN })
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kernel::error::Error;
-use kernel::files::check_writable;
-use kernel::outcome::exit;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
+use runner::error::Error;
+use runner::files::check_writable;
+use runner::session::Session;
+use seed::outcome::exit;
 use tune::compare::{CompareConfig, NetworkMode, RealVsSimComparison};
 use tune::probe::remove_scratch_on_signal;
 use tune::systems::{self, TunableSystem};

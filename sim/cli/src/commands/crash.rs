@@ -4,21 +4,21 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use explain::replay::exact_replay_plan;
 use host::unit::parse_duration;
-use kernel::changes::RunOverrides;
-use kernel::crash::command::CommandTest;
-use kernel::crash::scenario::run_at_every_crash_point;
-use kernel::crash::{CrashModel, Progress, export};
-use kernel::error::Error;
-use kernel::files::{prepare_output_path, relative_to_cwd, write_atomically};
-use kernel::history::Trace;
-use kernel::outcome::exit;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::replay::exact_replay_plan;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::{ProgressLine, clear_progress_line};
 use report::terminal::{defer_error, print_stderr, print_stdout};
+use runner::changes::RunOverrides;
+use runner::error::Error;
+use runner::files::{prepare_output_path, relative_to_cwd, write_atomically};
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::history::Trace;
+use seed::outcome::exit;
+use storm::crash::command::CommandTest;
+use storm::crash::scenario::run_at_every_crash_point;
+use storm::crash::{CrashModel, Progress, export};
 
 use crate::args::{OutputFormat, crash_model_parser, parse_env_var, parse_seed, setting};
 
@@ -129,8 +129,8 @@ fn test_command(
     let result = result?;
     interrupt.claim_output_if_stopped();
     print_stdout(&match args.format {
-        OutputFormat::Human => report::crash::render_command_text(&test, &result),
-        OutputFormat::Json => report::crash::render_command_json(&test, &result),
+        OutputFormat::Human => crate::render::crash::render_command_text(&test, &result),
+        OutputFormat::Json => crate::render::crash::render_command_json(&test, &result),
     });
     if let Some(directory) = args.export.as_ref().filter(|_| !result.findings.is_empty()) {
         let text = format!("failing states saved to {}\n", directory.display());
@@ -176,10 +176,10 @@ fn test_scenario(
         plans.push(relative_to_cwd(&path));
     }
     if args.format == OutputFormat::Json {
-        print_stdout(&report::crash::render_scenario_json(&result, &plans));
+        print_stdout(&crate::render::crash::render_scenario_json(&result, &plans));
         return Ok(result.exit_code());
     }
-    print_stdout(&report::crash::render_scenario_text(&result));
+    print_stdout(&crate::render::crash::render_scenario_text(&result));
     for plan in plans.iter().filter(|_| !is_interrupted) {
         let mut overrides = overrides.clone();
         overrides.plan_path = Some(plan.into());

@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use clap::{CommandFactory, Parser};
-use host::text::shell_quote;
-use kernel::diff::DiffSide;
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::session::Session;
-use kernel::trace_file;
+use explain::diff::DiffSide;
+use explain::trace_file;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::history::Trace;
+use util::shell::shell_quote;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -42,7 +42,7 @@ struct DiffSideArgs {
 /// Compares two runs and prints where they diverge.
 pub fn cmd_diff(session: &Session, args: &DiffArgs) -> Result<i32, Error> {
     let [a, b] = parse_both_sides(&args.words)?;
-    let result = kernel::diff::diff_runs(
+    let result = explain::diff::diff_runs(
         session,
         load_diff_side(session, &a)?,
         load_diff_side(session, &b)?,

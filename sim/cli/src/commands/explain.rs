@@ -1,9 +1,9 @@
 //! `explain NAME`: prints the description and parameters of a name or term.
 
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 
 /// The arguments of `explain`.
 #[derive(Debug, clap::Args)]
@@ -22,6 +22,10 @@ pub fn cmd_explain(
     args: &ExplainArgs,
 ) -> Result<i32, Error> {
     let commands = crate::reference::command_entries(root, session.registry.launch_command());
-    print_stdout(&report::explain::render_explanation(session, commands, &args.words.join(" "))?);
+    print_stdout(&crate::render::explanations::render_explanation(
+        session,
+        commands,
+        &args.words.join(" "),
+    )?);
     Ok(exit::OK)
 }

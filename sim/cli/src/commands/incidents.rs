@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::session::Session;
 use report::terminal::{ColourMode, print_stdout};
 use reproduce::incidents::{self, IncidentQuery};
+use runner::error::Error;
+use runner::session::Session;
+use seed::history::Trace;
 
 use crate::args::{OutputFormat, parse_seed};
 

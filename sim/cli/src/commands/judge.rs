@@ -4,14 +4,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::judge::Datum;
-use ::judge::recorded::{self, Consistency, Model, Options};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use kernel::error::{Error, worst_exit_code};
-use kernel::histories::{self, HistoryCheckOutcome, HistoryVerdictTally};
-use report::histories::HistoryVerdictTable;
+use histories::render::HistoryVerdictTable;
+use histories::{self, HistoryCheckOutcome, HistoryVerdictTally};
+use judge::Datum;
+use judge::recorded::{self, Consistency, Model, Options};
 use report::terminal::{print_stderr, print_stdout};
+use runner::error::{Error, worst_exit_code};
 
 use crate::args::OutputFormat;
 
@@ -164,7 +164,7 @@ pub fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
     let mut table = HistoryVerdictTable::default();
     let mut on_event = |event: HistoryCheckOutcome<'_>| match (event, args.format) {
         (HistoryCheckOutcome::BadLine(message), _) => print_stderr(&format!("error: {message}\n")),
-        (_, OutputFormat::Json) => print_stdout(&report::histories::render_verdict_json(event)),
+        (_, OutputFormat::Json) => print_stdout(&histories::render::render_verdict_json(event)),
         (_, OutputFormat::Human) => table.add(event),
     };
     let mut codes = Vec::new();

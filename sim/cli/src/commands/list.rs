@@ -1,13 +1,13 @@
 //! `list`: prints the names of all scenarios, studies, nodes, workloads, faults, checks and so on.
 
 use clap::Args;
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
-use report::list::Scope;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::OutputFormat;
+use crate::render::list::Scope;
 
 /// The arguments of `list`.
 #[derive(Debug, Args)]
@@ -24,8 +24,8 @@ pub struct ListArgs {
 pub fn cmd_list(session: &Session, args: &ListArgs) -> Result<i32, Error> {
     let scope = if args.programs { Scope::Programs } else { Scope::All };
     print_stdout(&match args.format {
-        OutputFormat::Json => report::list::render_json(session, scope),
-        OutputFormat::Human => report::list::render_text(session, scope),
+        OutputFormat::Json => crate::render::list::render_json(session, scope),
+        OutputFormat::Human => crate::render::list::render_text(session, scope),
     });
     Ok(exit::OK)
 }

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kernel::error::{Error, worst_exit_code};
-use kernel::session::Session;
-use kernel::sweep::{SeedIsolation, SweepEvent, WorkerConfig, plan_merges};
 use report::sweep::{CiReporter, SwarmTable, SweepHtmlReport, SweepSummary};
 use report::terminal::{print_stderr, print_stdout};
+use runner::error::{Error, worst_exit_code};
+use runner::session::Session;
+use sweep::{SeedIsolation, SweepEvent, WorkerConfig, plan_merges};
 
 use super::sweep::SweepOutputs;
 use crate::args::{CiReportArgs, InconclusiveLimitArgs, OutputFormat, SearchArgs};

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::print_stdout;
 use reproduce::bug_search::{self, BugSearch, BugSearchConfig, BugSearchHandle};
+use runner::error::Error;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::{OutputFormat, parse_seed_range};
 

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use host::unit::{Size, parse_size};
-use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
-use kernel::outcome::exit;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
+use runner::error::Error;
+use runner::files::{check_writable, write_atomically};
+use runner::session::Session;
+use seed::outcome::exit;
 use tune::probe::{EchoServer, ProbeConfig, ProbeResult, remove_scratch_on_signal};
 
 use crate::args::OutputFormat;
@@ -86,7 +86,7 @@ pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
              --ping, --rtt or --fsync",
         ));
     }
-    if args.out.as_ref().is_some_and(|path| !host::text::is_toml(&path.to_string_lossy())) {
+    if args.out.as_ref().is_some_and(|path| !config::text::is_toml(&path.to_string_lossy())) {
         return Err(Error::usage("--out: the file name must end in .toml"));
     }
     args.out.as_deref().map_or(Ok(()), |path| check_writable(path, "toml"))?;

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, print_stderr, print_stdout};
 use reproduce::published::{self, ReproductionConfig};
+use runner::error::Error;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::{OutputFormat, parse_seed_range};
 

@@ -5,7 +5,7 @@
 //! runs with different faults could not be compared.
 
 mod debug;
-mod explain;
+mod findings;
 pub(super) mod plans;
 
 use std::path::{Path, PathBuf};
@@ -15,33 +15,32 @@ use std::time::Instant;
 
 use clap::{Args, ValueEnum};
 use debug::ProgramDebugging;
-use kernel::breakpoint::EventBreakpoint;
-use kernel::cause::CauseSearchConfig;
-use kernel::changes::RunOverrides;
-use kernel::error::Error;
-use kernel::explanation::{Explainer, Findings};
-use kernel::history::Trace;
-use kernel::internal::save_costs_of_run;
-use kernel::observe::{Observer, RunObservers, idle_observer};
-use kernel::origin::RunProvenance;
-use kernel::outcome::Outcome;
-use kernel::replay::ReplayComparison;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::scenario::Scenario;
-use kernel::search::AIM_KEY;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use explain::cause::CauseSearchConfig;
+use explain::explanation::{Explainer, Findings};
+use explain::replay::ReplayComparison;
+use interrupt::InterruptHandler;
 use report::progress::run_with_progress_updates;
-use report::run::breakpoint::run_with_breakpoint;
 use report::run::files::RunOutputFiles;
 use report::run::labels::HostLabels;
 use report::run::text::{MetricFilter, RunReport};
 use report::run::why::{Why, render_why_section};
-use report::run_json::JsonExtras;
 use report::terminal::{defer_error, print_stderr, print_stdout};
+use runner::changes::RunOverrides;
+use runner::error::Error;
+use runner::origin::RunProvenance;
+use runner::session::{Session, save_costs_of_run};
+use seed::history::Trace;
+use seed::observe::{Observer, RunObservers, idle_observer};
+use seed::outcome::Outcome;
+use seed::run::{Hooks, Options, run_seed};
+use seed::scenario::Scenario;
+use sweep::search::AIM_KEY;
 
 use super::cause;
 use crate::args::{OutputFormat, ProgramDebugArgs, RunOverrideArgs, parse_seed};
+use crate::breakpoint::EventBreakpoint;
+use crate::render::breakpoint::run_with_breakpoint;
+use crate::render::run_json::JsonExtras;
 
 /// The values of `--trace`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -129,11 +128,11 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let seed = options.seed;
     check_keep_plan_path(args)?;
     for path in args.keep_plan.iter().chain(&args.keep_trace) {
-        kernel::files::prepare_output_path(path)?;
+        runner::files::prepare_output_path(path)?;
     }
     let fix = if args.no_cure { None } else { session.load_fix_scenario(&scenario)? };
     if let Some(filter) = &args.log {
-        report::log::init_logging(filter)?;
+        crate::render::log::init_logging(filter)?;
     }
     let debugging = ProgramDebugging::from_args(
         session,
@@ -183,9 +182,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let mut findings = Findings::default();
     if args.debug.gdb.is_none() && args.log.is_none() {
         if is_human || has_timeline {
-            findings = explain::explain(&explainer, &mut run, run_time)?;
+            findings = findings::explain(&explainer, &mut run, run_time)?;
         } else {
-            explain::add_notes(&explainer, &mut run, run_time)?;
+            findings::add_notes(&explainer, &mut run, run_time)?;
         }
     }
     let outcome = &run;
@@ -214,7 +213,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     }
     if let Some(path) = &args.keep_trace {
         let announce = |()| print_stderr(&format!("trace saved to {}\n", path.display()));
-        defer_error(kernel::trace_file::write_trace_file(path, &outcome.entries).map(announce));
+        defer_error(explain::trace_file::write_trace_file(path, &outcome.entries).map(announce));
     }
     let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
@@ -249,7 +248,9 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
                 costs: costs.as_deref(),
             };
             let (fix, replay) = (fix_run.as_ref(), replay.as_ref());
-            print_stdout(&report::run_json::render_json(&scenario, &run, fix, replay, extras));
+            print_stdout(&crate::render::run_json::render_json(
+                &scenario, &run, fix, replay, extras,
+            ));
         }
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
@@ -269,7 +270,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     }
     if args.why && args.format == OutputFormat::Human {
         if let Some(result) = find_cause()? {
-            print_stdout(&report::cause::render_why_section(&result, outcome));
+            print_stdout(&crate::render::cause::render_why_section(&result, outcome));
         } else if let Some(breakdown) = &run.breakdown {
             let why =
                 Why { breakdown, series: &series, outcome, labels: &HostLabels::of(&scenario) };
@@ -315,7 +316,7 @@ pub fn run_and_print(
         finds_faults: true,
         traces_in_detail: true,
     };
-    let findings = explain::explain(&explainer, &mut run, run_time)?;
+    let findings = findings::explain(&explainer, &mut run, run_time)?;
     print_stdout(&render(&run, Some(&findings)));
     Ok(())
 }

@@ -2,10 +2,11 @@
 //! cells.
 
 use clap::Args;
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
+use study::Study;
 
 use crate::args::{parse_seed, setting};
 
@@ -25,12 +26,13 @@ pub struct ShowArgs {
 /// Prints the effective scenario, or the study.
 pub fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
     if session.library.is_study(&args.scenario) {
-        print_stdout(&report::show::render_study_definition(
-            &session.library.study(&args.scenario)?,
-        ));
+        print_stdout(&crate::render::show::render_study_definition(&Study::load(
+            &session.library,
+            &args.scenario,
+        )?));
     } else {
         let scenario = session.load_scenario(&args.scenario, &args.sets)?;
-        print_stdout(&report::show::render_scenario_definition(&scenario, args.seed));
+        print_stdout(&crate::render::show::render_scenario_definition(&scenario, args.seed));
         if session.library.root().is_none() {
             session.emit_diagnostic(
                 "note: files under sim/ are built in; the packages have copies in share/doc/wavetank\n",

@@ -9,19 +9,20 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use kernel::changes::RunOverrides;
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::internal::{has_images, save_costs_in, save_costs_of_run};
-use kernel::outcome::exit;
-use kernel::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
-use kernel::replay::save_plan_or_divert;
-use kernel::run::{Hooks, run_seed};
-use kernel::session::Session;
-use kernel::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
-use report::interrupt::InterruptHandler;
+use explain::replay::save_plan_or_divert;
+use explain::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
+use interrupt::InterruptHandler;
 use report::run::text::RunReport;
 use report::terminal::{print_stderr, print_stdout};
+use runner::changes::RunOverrides;
+use runner::costs::save_costs_in;
+use runner::error::Error;
+use runner::external_programs::has_images;
+use runner::parallel::{jobs_or_cpu_count, lock_ignoring_poison};
+use runner::session::{Session, save_costs_of_run};
+use seed::history::Trace;
+use seed::outcome::exit;
+use seed::run::{Hooks, run_seed};
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -91,7 +92,7 @@ pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     }
     // The plan has the aimed faults.
     let mut run_overrides = args.changes.0.clone();
-    run_overrides.settings.retain(|(key, _)| key != kernel::search::AIM_KEY);
+    run_overrides.settings.retain(|(key, _)| key != sweep::search::AIM_KEY);
     let output = ShrinkResultWriter {
         simulator_command: session.registry.launch_command(),
         scenario_name_or_path: args.scenario.clone(),

@@ -1,9 +1,9 @@
 //! The hidden command that a `Sim` test starts if its hosts are processes.
 
 use clap::Args;
-use kernel::error::Error;
-use kernel::outcome::exit;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use seed::outcome::exit;
 
 /// The arguments of the command.
 #[derive(Debug, Args)]

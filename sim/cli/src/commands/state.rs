@@ -4,14 +4,14 @@
 use std::path::PathBuf;
 
 use host::unit::parse_instant;
-use kernel::crash::export::{self, ClusterFiles};
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::outcome::exit;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::session::{Session, require_known_name};
 use report::terminal::{print_stderr, print_stdout};
 use report::text::format_virtual_time;
+use runner::error::Error;
+use runner::session::{Session, require_known_name};
+use seed::history::Trace;
+use seed::outcome::exit;
+use seed::run::{Hooks, Options, run_seed};
+use storm::crash::export::{self, ClusterFiles};
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -77,8 +77,8 @@ pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
         snapshot.links.retain(|(from, to, _)| args.hosts.iter().any(|h| h == from || h == to));
     }
     print_stdout(&match args.format {
-        OutputFormat::Json => report::state::render_json(&scenario.name, seed, &snapshot),
-        OutputFormat::Human => report::state::render_text(&scenario.name, seed, &snapshot),
+        OutputFormat::Json => crate::render::state::render_json(&scenario.name, seed, &snapshot),
+        OutputFormat::Human => crate::render::state::render_text(&scenario.name, seed, &snapshot),
     });
     if let Some((files, directory)) = files {
         let mut exported = Vec::new();

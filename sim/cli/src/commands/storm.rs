@@ -13,22 +13,22 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use host::text::shell_quote;
 use host::unit::parse_duration;
-use kernel::changes::RunOverrides;
-use kernel::crash::CrashModel;
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::search::AimedRun;
-use kernel::seeds::{SeedSet, Shard};
-use kernel::session::Session;
-use kernel::storm::{ClientProtocol, ProbeReport, StormConfig};
-use kernel::sweep::baseline::run_count_min;
-use kernel::sweep::{Sweep, SweepTally};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::run::text::format_labelled;
 use report::sweep::{CiReporter, SweepHtmlReport};
 use report::terminal::{defer_error, print_stderr, print_stdout};
+use runner::changes::RunOverrides;
+use runner::error::Error;
+use runner::seeds::{SeedSet, Shard};
+use runner::session::Session;
+use seed::outcome::exit;
+use storm::crash::CrashModel;
+use storm::{ClientProtocol, ProbeReport, StormConfig};
+use sweep::baseline::run_count_min;
+use sweep::search::AimedRun;
+use sweep::{Sweep, SweepTally};
+use util::shell::shell_quote;
 
 use super::sweep::SweepOutputs;
 use crate::args::{

@@ -1,4 +1,4 @@
-//! `study NAME`: runs [`kernel::study`], and prints a table with intervals, the Pareto front and a
+//! `study NAME`: runs [`study`], and prints a table with intervals, the Pareto front and a
 //! recommendation. Heat maps are written to the study's directory.
 
 use std::ops::Range;
@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use host::unit::{Size, parse_duration};
-use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
-use kernel::outcome::exit;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::session::Session;
-use kernel::study::{LoadedStudy, Study, StudyConfig, StudyResult, ValidatedStudy};
-use report::interrupt::InterruptHandler;
-use report::study::{StudyReport, heat_map_file_name, progress_callback};
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
 use reproduce::results::update_study;
+use runner::error::Error;
+use runner::files::{check_writable, write_atomically};
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::outcome::exit;
+use study::render::{StudyReport, heat_map_file_name, progress_callback};
+use study::{LoadedStudy, Study, StudyConfig, StudyResult, ValidatedStudy};
 
 use crate::args::machine::HardwareArgs;
 use crate::args::{parse_memory_limit, parse_seed_range, setting};

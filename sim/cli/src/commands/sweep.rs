@@ -1,4 +1,4 @@
-//! `sweep SCENARIO|NODE|all`: runs [`kernel::sweep`] in worker processes, and prints the results.
+//! `sweep SCENARIO|NODE|all`: runs [`sweep`] in worker processes, and prints the results.
 //!
 //! With `--format json` it prints one line per seed, in seed order, and then the summary.
 
@@ -8,22 +8,22 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use host::NoteKind;
-use kernel::error::{Error, worst_exit_code};
-use kernel::internal::share_of_budget;
-use kernel::outcome::exit;
-use kernel::parallel::lock_ignoring_poison;
-use kernel::session::Session;
-use kernel::sweep::baseline::run_count_min;
-use kernel::sweep::{
-    ResultsDirectory, ResumeMode, SeedListFile, Sweep, SweepConfig, SweepEvent, SweepResult,
-};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::{self, ProgressLine};
 use report::sweep::{
     BaselineReporter, CiReporter, SwarmTable, SweepHtmlReport, SweepSummary,
     render_summary_json_line,
 };
 use report::terminal::{defer_error, print_stderr, print_stdout};
+use runner::error::{Error, worst_exit_code};
+use runner::parallel::lock_ignoring_poison;
+use runner::session::Session;
+use seed::outcome::exit;
+use sweep::baseline::run_count_min;
+use sweep::budget::share_of_budget;
+use sweep::{
+    ResultsDirectory, ResumeMode, SeedListFile, Sweep, SweepConfig, SweepEvent, SweepResult,
+};
 
 use crate::args::{
     CiReportArgs, OutputFormat, RunOverrideArgs, SearchArgs, SweepRunnerArgs, parse_seed_range,
@@ -301,7 +301,6 @@ pub fn run_and_report(
             Some(deadline) => progress.tick_until(deadline, finished, failed),
             None => progress.tick(finished, failed),
         },
-        _ => {}
     });
     if let Err(error) = ran {
         let result = handle.close_and_collect(Some(error.exit_code));

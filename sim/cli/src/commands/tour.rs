@@ -4,13 +4,13 @@
 use std::time::Instant;
 
 use clap::Args;
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::outcome::exit;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::ProgressLine;
 use report::terminal::{print_stderr, print_stdout};
+use runner::error::Error;
+use runner::session::Session;
+use seed::history::Trace;
+use seed::outcome::exit;
 
 use crate::args::{OutputFormat, parse_seed};
 
@@ -37,7 +37,7 @@ impl Default for TourArgs {
 
 /// Runs the tour's scenarios and their fixes, and prints the results.
 pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
-    let tour = kernel::tour::TourScenarios::load(session)?;
+    let tour = runner::tour::TourScenarios::load(session)?;
     let interrupt = InterruptHandler::install()?;
     interrupt.set_fallback_message(INTERRUPTED_MESSAGE);
     let started = Instant::now();
@@ -58,8 +58,8 @@ pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
         started.elapsed().as_secs_f64()
     ));
     print_stdout(&match args.format {
-        OutputFormat::Json => report::tour::render_json(&result),
-        OutputFormat::Human => report::tour::render_tour(session, &result),
+        OutputFormat::Json => crate::render::tour::render_json(&result),
+        OutputFormat::Human => crate::render::tour::render_tour(session, &result),
     });
     Ok(result.exit_code())
 }

@@ -7,20 +7,20 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use host::text::shell_quote;
-use kernel::error::Error;
-use kernel::files::check_writable;
-use kernel::outcome::exit;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
+use runner::error::Error;
+use runner::files::check_writable;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use scenario::ScenarioArgs;
+use seed::outcome::exit;
 use tune::systems::{self, TunableSystem};
 use tune::timeouts::{TimeoutTuner, TolerableFault, TuneConfig};
+use util::shell::shell_quote;
 
 use crate::args::machine::{HardwareArgs, WorkloadArgs, parse_bounded_duration};
 use crate::args::{parse_seed_range, setting};
-use scenario::ScenarioArgs;
 
 const INTERRUPTED_MESSAGE: &str = "interrupted; run the command again to resume\n";
 

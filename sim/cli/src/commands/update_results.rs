@@ -1,11 +1,11 @@
 //! `update-results`: generates `results/`, or checks that it is up to date.
 
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{print_stderr, print_stdout};
 use reproduce::results::{self, UpdateResultsConfig, UpdateResultsTotals};
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 
 /// The arguments of `update-results`.
 #[derive(Debug, clap::Args)]

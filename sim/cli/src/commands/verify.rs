@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use clap::Args;
-use kernel::error::{Error, worst_exit_code};
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal::print_stdout;
+use runner::error::{Error, worst_exit_code};
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed, parse_seed_range};
 
@@ -34,7 +34,7 @@ pub fn cmd_verify(session: &Session, args: &VerifyArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(name_or_path, &args.changes.settings)?;
     let program = session.registry.launch_command();
     let verify_seed = |seed| {
-        let result = kernel::verify::verify_determinism(
+        let result = explain::verify::verify_determinism(
             session,
             name_or_path,
             &scenario,

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use clap::Args;
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::session::Session;
 use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use crate::args::{RunOverrideArgs, parse_seed, parse_seed_range};
 
@@ -28,7 +28,7 @@ pub struct WitnessArgs {
 /// Runs the seed and prints the result for the parent process.
 pub fn cmd_witness(session: &Session, args: &WitnessArgs) -> Result<i32, Error> {
     let window = args.window.clone().unwrap_or(0..0);
-    print_stdout(&kernel::verify::run_as_perturbed_child(
+    print_stdout(&explain::verify::run_as_perturbed_child(
         session,
         &args.scenario,
         args.seed,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use host::internal::minimise::minimise;
+use util::minimise::minimise;
 
 use super::enumerate::Candidate;
 use super::explanation::{Call, Cause, Explanation, Milestone, describe_part};

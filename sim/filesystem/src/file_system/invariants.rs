@@ -1,8 +1,8 @@
 //! What must hold for every file system. It is checked at each power loss, which visits every inode
 //! anyway. File contents are compared only in a [thorough](SelfCheck) run.
 
-use host::internal::invariants::SelfCheck;
-use host::invariant;
+use util::invariant;
+use util::invariants::SelfCheck;
 
 use super::FileSystem;
 use crate::inode::{Dentry, Inode, ROOT};

@@ -2,7 +2,7 @@
 
 use std::panic::catch_unwind;
 
-use host::internal::invariants::{SelfCheck, take_violation};
+use util::invariants::{SelfCheck, take_violation};
 
 use super::{rng, run_script};
 use crate::PersistenceModel;

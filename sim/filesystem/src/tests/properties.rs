@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::internal::invariants::SelfCheck;
 use proptest::prelude::*;
+use util::invariants::SelfCheck;
 
 use super::{read_inode, rng, run_command, run_script};
 use crate::crash::CrashStates;

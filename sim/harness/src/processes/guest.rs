@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::{Host, Mutex, NoteKind};
-use programs::internal::Controller;
-use seed::internal::{raise_panic, report_escape};
+use programs::Controller;
+use seed::escape::report_escape;
+use seed::panics::raise_panic;
 use testkit::protocol::{Assignment, Link, Message, Panic, Reply};
 use tokio_real::sync::Notify;
 
@@ -86,7 +87,7 @@ impl Guest {
         let exit = exit.expect("only a panic sends the notification");
         let state = self.state.lock();
         // SIGTERM may kill a process at any time.
-        if !state.has_started && !seed::internal::is_host_stopping(self.host.name()) {
+        if !state.has_started && !seed::run_queries::is_host_stopping(self.host.name()) {
             let cause = exit.as_ref().err().map(ToString::to_string);
             let lines = state.early_output.iter().chain(&cause).map(|line| format!("\n    {line}"));
             report_escape(format!(

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use host::{Host, NoteKind};
-use seed::internal::report_escape;
+use seed::escape::report_escape;
 use testkit::protocol::Change;
 
 use super::test_statics::TestStatics;

@@ -10,7 +10,6 @@ use crate::history::Status;
 
 /// How much of a history was checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CheckedOpCounts {
     /// `ok` operations that change state: write, put, delete, successful cas, add, append, enqueue,
     /// send, acquire, release, and transactions with a write.

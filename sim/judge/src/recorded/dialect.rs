@@ -8,7 +8,6 @@ use super::json::has_top_level_key;
 
 /// The file format of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Dialect {
     /// Wavetank's own format: one whole history per line.
     Jsonl,

@@ -58,7 +58,6 @@ impl JepsenEventType {
 
 /// One event of a Jepsen history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JepsenEvent {
     /// `:type`.
     pub kind: JepsenEventType,

@@ -6,7 +6,6 @@ use crate::datum::Datum;
 
 /// The data type that defines the semantics of the operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Model {
     /// Reads and writes of one value.
     Register,
@@ -59,7 +58,6 @@ impl Model {
 
 /// The consistency level to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Consistency {
     /// A total order consistent with real time. For transactions, strict serializability.
     Linearizable,
@@ -104,7 +102,6 @@ fn variant_name<T: PartialEq>(all: &[(&'static str, T)], one: T) -> &'static str
 
 /// Options for checking a history.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Options {
     /// The model. If `None`, it is inferred from the operations.
     pub model: Option<Model>,

@@ -31,7 +31,6 @@ const MAX_CONCURRENT_SHOWN: usize = 12;
 
 /// The result of checking a history.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Report {
     /// The model that the history was checked against.
     pub model: Model,
@@ -66,7 +65,6 @@ impl Report {
 
 /// The first point at which a history violates its model.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Violation {
     /// How many events the shortest failing prefix has.
     pub prefix_events: usize,

@@ -19,7 +19,7 @@ use std::time::Duration;
 use events::ComputationEvent;
 use host::NoteKind;
 use host::backend::OpFuture;
-use host::internal::computation::LONG_COMPUTATION;
+use host::simulated::computation::LONG_COMPUTATION;
 
 use super::service;
 use crate::context::Context;

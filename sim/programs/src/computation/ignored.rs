@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use host::internal::StackFrame;
-use host::internal::computation::LONG_COMPUTATION;
+use host::program::StackFrame;
+use host::simulated::computation::LONG_COMPUTATION;
 use syscalls::Sysno;
 
 use super::{Mode, service, serving};

@@ -12,7 +12,7 @@ pub mod serving;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use host::internal::computation::ComputationService;
+use host::simulated::computation::ComputationService;
 use host::{Host, Mono};
 
 use crate::abi::Pid;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use addr2line::Loader;
 use addr2line::gimli::{CfaRule, RegisterRule, UnwindContext};
-use host::internal::StackFrame;
+use host::program::StackFrame;
 use object::{Object, ObjectSymbol, SymbolKind};
 
 use crate::abi::Ptr;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use host::internal::{BlockedThread, ThreadInspector};
+use host::simulated::{BlockedThread, ThreadInspector};
 use send_wrapper::SendWrapper;
 use syscalls::Sysno;
 

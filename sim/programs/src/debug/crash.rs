@@ -23,7 +23,7 @@ pub fn report(ctx: &Context, info: &SigInfo) {
     }
     // Many servers stop on a failed write by aborting, as `no_process_crash` allows.
     let has_given_up = info.signal() == Signal::SIGABRT
-        && host::internal::may_give_up_on_full_disk(&ctx.machine.host);
+        && host::simulated::may_give_up_on_full_disk(&ctx.machine.host);
     match &debugger.options {
         _ if has_given_up => {}
         None => ctx.machine.host.note(NoteKind::Crash, &text),
@@ -46,7 +46,7 @@ pub fn report(ctx: &Context, info: &SigInfo) {
 /// Returns the line of the note that says how to open the file.
 fn write_core_file(ctx: &Context, info: &SigInfo, path: &Path) -> String {
     let executable = ctx.process().image().real_executable.clone();
-    let quote = |path: &Path| host::text::shell_quote(&path.to_string_lossy());
+    let quote = |path: &Path| util::shell::shell_quote(&path.to_string_lossy());
     match core_file::write(path, &ctx.thread, info) {
         Ok(()) => format!("\ncore file: gdb {} {}", quote(&executable), quote(path)),
         Err(error) => format!("\ncannot write the core file {}: {error}", path.display()),

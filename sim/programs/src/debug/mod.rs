@@ -19,11 +19,10 @@ pub use debugger::Debugger;
 pub use events::{LogLine, LogSink, LogSource};
 pub use log::Log;
 
-/// What to record about the programs of a run. See `kernel::run::run_with_attachment`.
+/// What to record about the programs of a run. See `seed::run::run_with_attachment`.
 ///
 /// With any options, a crash is reported with a backtrace.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct DebugOptions {
     /// Receives the programs' output and syscalls.
     pub log: Option<Arc<dyn LogSink>>,
@@ -34,7 +33,6 @@ pub struct DebugOptions {
 }
 
 /// Where to stop for gdb, and how to reach it.
-#[non_exhaustive]
 pub struct GdbOptions {
     pub host: String,
     /// The pid or name of the process to debug. By default it is the one that crashes, or else the
@@ -48,7 +46,6 @@ pub struct GdbOptions {
 
 /// When the run stops for gdb.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GdbStop {
     /// At this virtual time, in nanoseconds, or as soon after it as the host has a process.
     At(u64),
@@ -60,7 +57,6 @@ pub enum GdbStop {
 
 /// The process that is waiting for gdb.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct GdbTarget {
     /// The virtual time, unless the run has ended.
     pub at_ns: Option<u64>,

@@ -8,8 +8,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use events::terminal::displayed_lines;
-use host::internal::certificates::{certificate_hint, rejects_certificate};
 use host::{Host, NoteKind};
+use util::certificates::{certificate_hint, rejects_certificate};
 
 use crate::abi::Pid;
 use crate::debug::{Log, LogSource};
@@ -21,7 +21,6 @@ const LINE_BYTES_MAX: usize = 16 << 20;
 
 /// A line that a program printed.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct OutputLine<'a> {
     /// The line as a terminal shows it, without trailing white space.
     pub text: &'a str,

@@ -57,7 +57,7 @@ pub struct Container {
 #[derive(Debug)]
 pub struct Instance {
     pub image: Arc<Image>,
-    /// See [`host::internal::services::Deployment`].
+    /// See [`host::simulated::services::Deployment`].
     pub recreation_count: u32,
     /// The targets of the volumes that the next container can take over.
     pub lasting_targets: Vec<PathBuf>,
@@ -108,7 +108,6 @@ impl ImageSettings {
     }
 
     /// The names of the volumes that other hosts may mount too.
-    #[doc(hidden)]
     pub fn shared_volumes(&self) -> Vec<String> {
         volumes::shared_names(&self.volumes.0)
     }

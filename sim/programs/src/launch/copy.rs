@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use filesystem::{FileType, Inode, Timestamp};
-use host::internal::directories::holds_dependencies;
+use util::directories::holds_dependencies;
 
 use super::Project;
 use crate::files_read::{self, FileAccess};

@@ -46,7 +46,6 @@ use copy::Fidelity;
 
 host::settings! {
     /// The user's project, from which a command's files come.
-    #[non_exhaustive]
     pub struct ProjectSettings {
         /// The directory to which paths in the command are relative. If empty, the current
         /// directory.
@@ -227,20 +226,17 @@ impl Launch {
     }
 
     /// Records in `contacts` how other hosts answer the program.
-    #[doc(hidden)]
     pub fn record_contacts(&mut self, contacts: &ServerContacts) {
         self.contacts = Some(contacts.clone());
     }
 
     /// Lets `controller` answer the program.
-    #[doc(hidden)]
     pub fn set_controller(&mut self, controller: Arc<dyn Controller>) {
         controller.variables().iter().for_each(|variable| self.set_variable(variable));
         self.controller = Some(controller);
     }
 
     /// Gives the program a copy of the initial files, which lasts until it ends, and frees all ports.
-    #[doc(hidden)]
     pub fn use_fresh_files(&mut self) {
         self.has_fresh_files = true;
     }
@@ -282,7 +278,6 @@ impl Launch {
 
     /// Like [`Self::set_variable`], but a bare `NAME` gets this process's value if there is one, as with
     /// `docker run --env`.
-    #[doc(hidden)]
     pub fn set_or_pass_variable(&mut self, variable: &str) -> Result<(), String> {
         if variable.contains('=') || std::env::var_os(variable).is_none() {
             self.set_variable(variable);

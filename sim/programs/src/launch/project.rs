@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use host::internal::directories::checkout_containing;
+use util::directories::checkout_containing;
 
 pub const PROJECT_MOUNT: &str = "/project";
 

@@ -4,9 +4,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
 use filesystem::Attributes;
-use host::internal::directories::holds_dependencies;
 use host::settings::Setting;
 use host::unit::Size;
+use util::directories::holds_dependencies;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::copy;

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use events::{ReplyEvent, ReplyMonitor, ServerProblem};
-use host::internal::FailureCounts;
 use host::{Host, Mutex};
+use util::failure_counts::FailureCounts;
 
 use super::hosts::format_endpoint;
 

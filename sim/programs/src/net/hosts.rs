@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use host::Host;
-pub use host::internal::addresses::Route;
-use host::internal::addresses::{dynamic_address, owner_of_dynamic_address};
 use host::settings::Setting;
+pub use host::simulated::addresses::Route;
+use host::simulated::addresses::{dynamic_address, owner_of_dynamic_address};
 
 use crate::machine::Machine;
 

@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::internal::nagle::Coalescer;
+use host::simulated::nagle::Coalescer;
 
 use super::Network;
 use super::stream::Stream;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use host::internal::nagle::Coalescing;
+use host::simulated::nagle::Coalescing;
 use host::tcp::{Keepalive, TcpSetting};
 
 use super::Socket;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use host::internal::nagle::Coalescing;
+use host::simulated::nagle::Coalescing;
 
 use super::ancillary::ControlMessage;
 use super::datagram::DatagramState;

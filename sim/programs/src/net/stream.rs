@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
 use bytes::{Buf, BufMut, Bytes};
-use host::internal::causes::{self, Cause};
-use host::internal::nagle::Coalescing;
+use host::simulated::causes::{self, Cause};
+use host::simulated::nagle::Coalescing;
 use host::tcp::TcpSetting;
 
 use super::datagram::true_size;

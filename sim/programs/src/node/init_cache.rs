@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use filesystem::Tree;
 use host::backend::Attachment;
-use host::internal::{IsolatedTask, Isolation};
+use host::simulated::{IsolatedTask, Isolation};
 use host::{Host, Mono, Mutex};
 
 use crate::abi::WaitStatus;
@@ -58,7 +58,7 @@ static CACHE: Mutex<VecDeque<(String, Option<Arc<InitResult>>)>> = Mutex::new(Ve
 /// Takes the time that `launch` takes, and returns its files. `None` if the host has to run it.
 pub(super) async fn replay(host: &Host, launch: &Launch, kind: Preparation) -> Option<Tree> {
     // A copy of the project has too many inputs to compare.
-    let isolation = host::internal::isolation(host)
+    let isolation = host::simulated::isolation(host)
         .filter(|it| !launch.copies_project && !it.time_without_faults.is_zero())?;
     let log = Log::of(host);
     let debugging = host

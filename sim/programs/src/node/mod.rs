@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use filesystem::device::Device;
-use host::internal::ProgramExit;
-use host::internal::services::{Deployment, RestartPolicy};
-use host::{Host, Members, Mutex, NoteKind};
-
 pub use health::HealthSettings;
+use host::program::ProgramExit;
+use host::simulated::services::{Deployment, RestartPolicy};
+use host::{Host, Members, Mutex, NoteKind};
+use init_cache::Preparation;
+use output::OutputWatcher;
 pub use settings::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
     initial_file_contents, validate_node_settings,
@@ -28,8 +29,6 @@ use crate::abi::{Signal, WaitStatus};
 use crate::boot::{Exit, supervise};
 use crate::controller::Controller;
 use crate::{Launch, OutputLine, ProgramEvent, vfs};
-use init_cache::Preparation;
-use output::OutputWatcher;
 
 /// The [`Program::run`] of `init` and `pre_start`, which gives each separate random streams.
 const INIT_RUN: u64 = 1;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use filesystem::CrashModel;
 use host::LinePattern;
-use host::internal::addresses::Networks;
-use host::internal::services::{Dependencies, RestartPolicy, ServiceSpec};
 use host::settings::{Setting, SettingField, Settings, Text};
+use host::simulated::addresses::Networks;
+use host::simulated::services::{Dependencies, RestartPolicy, ServiceSpec};
 
 use super::entrypoint::EntrypointSettings;
 use super::health::HealthSettings;
@@ -50,7 +50,6 @@ host::settings! {
     }
 
     /// The file system on each host's disk.
-    #[non_exhaustive]
     pub struct FileSystemSettings {
         /// What a power loss can do to unsynced operations: what ext4 or Btrfs allows, or anything
         /// that POSIX does.
@@ -58,7 +57,6 @@ host::settings! {
     }
 
     /// How a host starts its program, and what runs beside it.
-    #[non_exhaustive]
     pub struct ServiceSettings {
         /// Like `files`, for text files in which placeholders such as `{host}` and `{peers}` expand.
         templates: Text = "";
@@ -92,7 +90,6 @@ host::settings! {
     }
 
     /// A host as a service: its names, its start order and its restarts.
-    #[non_exhaustive]
     pub struct SupervisionSettings {
         /// More names that resolve to the host, separated by spaces. The name of its group always
         /// does. `{id}` and `{host}` expand, and `{#}` is the host's number in its group.
@@ -126,7 +123,6 @@ host::settings! {
 
     /// The lines of output by which a program reports its role. In each pattern, a group named
     /// `term` may capture the term or epoch.
-    #[non_exhaustive]
     pub struct RoleSettings {
         /// A regular expression for the line that a host prints when it becomes the leader. A group
         /// `(?<term>\d+)` may capture the term.
@@ -143,7 +139,6 @@ host::settings! {
 
 /// The value of the setting `ready`.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub enum Readiness {
     /// The host reports nothing.
     #[default]
@@ -213,7 +208,6 @@ impl ServiceSettings {
 
 /// All keys of the node's `[cluster.config]`.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub struct NodeSettings {
     pub config: Config,
@@ -232,7 +226,6 @@ pub struct NodeSettings {
 
 impl NodeSettings {
     /// How the simulator supervises a host with these settings.
-    #[doc(hidden)]
     pub fn service_spec(&self) -> ServiceSpec {
         let supervision = &self.supervision;
         let has_probe = matches!(self.service.ready, Readiness::Command(_));

@@ -17,7 +17,6 @@ host::settings! {
 
 impl NodeSettings {
     /// The settings of the previous version, if there is one.
-    #[doc(hidden)]
     pub fn previous_version(&self) -> Option<NodeSettings> {
         let VersionSettings { previous_image, previous_run } = &self.versions;
         if previous_image.0.is_empty() && previous_run.0.is_empty() {

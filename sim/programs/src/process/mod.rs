@@ -109,7 +109,7 @@ pub struct Process {
 
     pub exit_status: Cell<Option<WaitStatus>>,
     /// The backtrace of the thread that received the fatal signal, if one was taken.
-    pub crash_frames: RefCell<Vec<host::internal::StackFrame>>,
+    pub crash_frames: RefCell<Vec<host::program::StackFrame>>,
     /// Whether a signal has stopped the process.
     pub is_stopped: Cell<bool>,
     /// How often it has been stopped.

@@ -81,9 +81,7 @@ mod tests {
         assert!(output.on_write(Fd(2), b"    #0 main a.c:3\n").is_none());
         let summary = b"SUMMARY: AddressSanitizer: SEGV a.c:3 in main\n";
         let (event, report) = output.on_write(Fd(2), summary).unwrap();
-        let SanitizerEvent::Report { sanitizer, summary } = event else {
-            panic!("the event is not a report")
-        };
+        let SanitizerEvent::Report { sanitizer, summary } = event;
         assert_eq!((&*sanitizer, &*summary), ("AddressSanitizer", "SEGV a.c:3 in main"));
         assert_eq!(report.lines().count(), 3);
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use host::Mono;
-use host::internal::causes::{self, OwnedStrand};
+use host::simulated::causes::{self, OwnedStrand};
 use syscalls::Sysno;
 
 use super::Process;

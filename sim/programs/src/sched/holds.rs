@@ -8,8 +8,8 @@
 use std::io;
 use std::time::Duration;
 
-use host::internal::causes::{self, TimerUse};
 use host::program::ProgramThread;
+use host::simulated::causes::{self, TimerUse};
 use iced_x86::Mnemonic::{Iretq, Popf, Popfq, Pushf, Pushfq, Syscall};
 
 use crate::abi::Signal;

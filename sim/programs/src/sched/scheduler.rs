@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use host::Rng;
-use host::internal::causes::{self, Resumption};
+use host::simulated::causes::{self, Resumption};
 
 use super::tasks::{FutureId, LocalFuture, Tasks};
 use crate::abi::Pid;

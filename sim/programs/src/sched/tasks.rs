@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
 use host::Mutex;
-use host::internal::causes::{self, OwnedStrand, Resumption, Strand};
+use host::simulated::causes::{self, OwnedStrand, Resumption, Strand};
 
 use crate::abi::Pid;
 

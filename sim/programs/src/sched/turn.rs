@@ -5,7 +5,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use host::internal::causes::{self, TimerUse};
+use host::simulated::causes::{self, TimerUse};
 
 use super::holds;
 use super::watchdog::{Decision, TurnWatch, Watchdog};

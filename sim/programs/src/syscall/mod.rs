@@ -35,8 +35,10 @@ use std::time::Duration;
 
 pub use events::syscall_name as name;
 use host::NoteKind;
-use host::internal::causes::{self, TimerUse};
+use host::simulated::causes::{self, TimerUse};
+use strace::Tracer;
 use syscalls::Sysno;
+use table::Support;
 
 use crate::ProgramEvent;
 use crate::abi::{Errno, Fd, SysResult};
@@ -46,8 +48,6 @@ use crate::process::SyscallInProgress;
 use crate::sched::holds;
 use crate::tracer::{Resume, SyscallArgs};
 use crate::vfs::guards;
-use strace::Tracer;
-use table::Support;
 
 /// The CPU time that a syscall adds to its thread's clock.
 const SYSCALL_CPU_TIME: Duration = Duration::from_nanos(100);

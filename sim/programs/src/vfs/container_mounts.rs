@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use filesystem::{Dentry, FileSystem, Inode, InodeNumber, LowerDirectory, ROOT, Timestamp, Tree};
-use host::internal::services::SHARED_VOLUMES_DIRECTORY;
+use host::simulated::services::SHARED_VOLUMES_DIRECTORY;
 use host::{Host, NoteKind};
 
 use super::image_root::{self, directory};

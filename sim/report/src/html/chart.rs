@@ -5,12 +5,11 @@
 //! Not supported: zooming. A study has at most a few hundred cells, and its table lists their
 //! values.
 
-use kernel::study::column::format_significant;
-
 use super::{Html, HtmlPage, escaped_text};
 use crate::chart::axis::Axis;
 use crate::chart::heat::{HeatMap, HeatMapPanel, HeatMapTile, TileHighlight};
 use crate::chart::scatter::{PlotPoint, ScatterPlot, axis_label, tick_label};
+use crate::text::format_significant;
 
 /// The SVG view box. `PLOT_X_EDGES` (left, right) and `PLOT_Y_EDGES` (bottom, top) are the edges of
 /// the plot area in it.

@@ -2,7 +2,7 @@
 //! scripts. Its Content Security Policy forbids all network requests, so opening a report leaks
 //! nothing. Text, tables and commands are readable without scripts.
 
-use kernel::outcome::Verdict;
+use seed::outcome::Verdict;
 use serde::Serialize;
 
 use super::markup::{Html, escaped_text};
@@ -26,7 +26,7 @@ pub enum VerdictSeverity {
 }
 
 impl VerdictSeverity {
-    pub(crate) fn of(verdict: Verdict) -> VerdictSeverity {
+    pub fn of(verdict: Verdict) -> VerdictSeverity {
         match verdict {
             Verdict::Pass | Verdict::Shown => VerdictSeverity::Good,
             Verdict::NotShown | Verdict::Vacuous | Verdict::Unknown => VerdictSeverity::Warn,
@@ -47,7 +47,7 @@ impl VerdictSeverity {
 /// Serialises `value` as JSON that is safe inside a `script` element.
 pub fn script_safe_json(value: &impl Serialize) -> String {
     // In JSON, `<` can occur only inside strings, where the escape means the same character.
-    kernel::json::to_json_string(value).replace('<', "\\u003c")
+    runner::json::to_json_string(value).replace('<', "\\u003c")
 }
 
 /// A builder for an HTML report.

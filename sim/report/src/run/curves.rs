@@ -6,11 +6,11 @@ mod sparklines;
 use std::collections::BTreeMap;
 
 use host::human::{format_bytes, format_percent, format_significant, format_thousands};
-use kernel::internal::{Quantity, RunSeries, Series, SeriesUnit};
-use kernel::scenario::Scenario;
+use performance::series::{Quantity, RunSeries, Series, SeriesUnit};
+use seed::scenario::Scenario;
 
 use super::metrics::{listed_metrics, symptom_metrics};
-pub(crate) use sparklines::{SparklineRun, render_sparklines};
+pub use sparklines::{SparklineRun, render_sparklines};
 
 /// How many charts are shown without being asked for.
 pub(crate) const PROMINENT_CHARTS: usize = 3;
@@ -68,7 +68,7 @@ const METRIC_PREFIXES: [(&[&str], Quantity); 13] = [
 
 /// Names a chart, so that two runs can be drawn alike.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ChartChoice {
+pub struct ChartChoice {
     pub quantity: Quantity,
     pub title: &'static str,
     /// The line that stands for the chart where there is room for only one. Without it, the highest
@@ -78,7 +78,7 @@ pub(crate) struct ChartChoice {
     pub has_only_main_line: bool,
 }
 
-pub(crate) struct Line {
+pub struct Line {
     pub label: String,
     pub values: Vec<Option<f64>>,
 }
@@ -156,7 +156,7 @@ pub(crate) fn quantity_of_metric(metric: &str) -> Option<Quantity> {
 }
 
 /// The charts that `run` has data for, the most important first.
-pub(crate) fn choose_charts(scenario: &Scenario, run: &RunSeries) -> Vec<ChartChoice> {
+pub fn choose_charts(scenario: &Scenario, run: &RunSeries) -> Vec<ChartChoice> {
     let named: Vec<&str> = symptom_metrics(scenario).chain(listed_metrics(scenario)).collect();
     let mut ranked = BTreeMap::new();
     for (order, (quantity, title, usual)) in QUANTITIES.into_iter().enumerate() {
@@ -252,7 +252,7 @@ pub(crate) fn format_millis(ms: f64) -> String {
     }
 }
 
-pub(crate) fn format_value(value: f64, unit: SeriesUnit) -> String {
+pub fn format_value(value: f64, unit: SeriesUnit) -> String {
     match unit {
         SeriesUnit::Millis => format_millis(value),
         SeriesUnit::Bytes => format_bytes(value as u64),

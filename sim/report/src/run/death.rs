@@ -2,8 +2,8 @@
 //! means the simulator itself. Together they read like a kernel panic, so reports for people use neither.
 
 use events::fatal_output::innermost_own_frame;
-use host::internal::StackFrame;
-use kernel::internal::{Death, DeathCause};
+use host::program::StackFrame;
+use record::death::{Death, DeathCause};
 
 /// The check of the failures that the simulator detects by itself.
 pub const BUILT_IN_CHECK: &str = "kernel";

@@ -1,8 +1,8 @@
 //! When the faults of a run were active.
 
-use kernel::Time;
-use kernel::outcome::Outcome;
-use kernel::plan::FiredFault;
+use seed::Time;
+use seed::outcome::Outcome;
+use seed::plan::FiredFault;
 
 use super::idle::heal_time;
 

@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
-use kernel::observe::Observer;
-use kernel::outcome::Outcome;
-use kernel::parallel::lock_ignoring_poison;
+use runner::error::Error;
+use runner::files::{check_writable, write_atomically};
+use runner::parallel::lock_ignoring_poison;
+use seed::observe::Observer;
+use seed::outcome::Outcome;
 
 use super::html;
 use super::record::{JepsenHistory, PerfettoWriter, RunRecorder, RunRecording};

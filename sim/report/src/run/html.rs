@@ -4,8 +4,8 @@
 
 mod curves;
 
-use kernel::evidence::ViolationOperation;
-use kernel::run::format_metric;
+use record::evidence::ViolationOperation;
+use seed::run::format_metric;
 use serde::Serialize;
 
 use super::death;

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::Time;
-use kernel::outcome::{NoEffectReason, Outcome};
-use kernel::plan::FiredFault;
+use seed::Time;
+use seed::outcome::{NoEffectReason, Outcome};
+use seed::plan::FiredFault;
 
 use crate::text::{format_seconds, format_thousands};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kernel::scenario::Scenario;
+use seed::scenario::Scenario;
 use serde::Serialize;
 
 /// What precedes the output of a program or a node in a sentence of the simulator.
@@ -62,7 +62,7 @@ impl HostLabels {
     }
 
     /// The labels of all hosts that have a group, in the order of their numbers.
-    pub(crate) fn legend(&self) -> Option<String> {
+    pub fn legend(&self) -> Option<String> {
         let mut hosts: Vec<&String> = self.0.keys().collect();
         hosts.sort_by_key(|host| host.len());
         let labels: Vec<String> = hosts.into_iter().map(|host| self.label(host)).collect();

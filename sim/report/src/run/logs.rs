@@ -2,8 +2,6 @@
 //! written while the run is in progress.
 
 mod filter;
-#[cfg(feature = "full")]
-mod pattern;
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -12,26 +10,17 @@ use std::sync::Mutex;
 
 use events::{LogLine, LogSink, LogSource};
 pub use filter::{LogFilter, TimeRange};
-use kernel::error::Error;
-use kernel::files::prepare_output_path;
-use kernel::parallel::lock_ignoring_poison;
-#[cfg(feature = "full")]
-pub use pattern::LogPattern;
+use runner::error::Error;
+use runner::files::prepare_output_path;
+use runner::parallel::lock_ignoring_poison;
 
 use super::labels::HostLabels;
 use crate::terminal::{print_stderr, stream_to_stdout};
 use crate::text::format_instant;
 
-/// This build has no regular expressions, so a filter's pattern is always `None`.
-#[cfg(not(feature = "full"))]
-#[derive(Clone, Debug)]
-pub enum LogPattern {}
-
-#[cfg(not(feature = "full"))]
-impl LogPattern {
-    fn matches(&self, _: &str) -> bool {
-        match *self {}
-    }
+/// Selects lines by their text. The command line has regular expressions, which a test need not build.
+pub trait LineMatcher: std::fmt::Debug + Send + Sync {
+    fn matches(&self, text: &str) -> bool;
 }
 
 /// Where the lines go.

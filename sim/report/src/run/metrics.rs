@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kernel::claims::SimulatedQuantity;
-use kernel::scenario::{Scenario, Symptom};
+use runner::claims::SimulatedQuantity;
+use seed::scenario::{Scenario, Symptom};
 
 /// Returns the metrics that a scenario lists: its columns, and those used by its symptoms and
 /// claims.

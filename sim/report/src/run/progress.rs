@@ -1,8 +1,8 @@
 //! The progress line of a single run.
 
 use host::unit::nanos;
-use kernel::run::Options;
-use kernel::scenario::Scenario;
+use seed::run::Options;
+use seed::scenario::Scenario;
 
 use crate::progress::ProgressLine;
 

@@ -9,12 +9,12 @@ mod recording;
 mod spans;
 
 pub use history::JepsenHistory;
-use kernel::Time;
-use kernel::error::Error;
-use kernel::observe::{ObservedActivity, Observer};
-use kernel::outcome::Outcome;
 pub use perfetto::PerfettoWriter;
 pub use recording::RunRecording;
+use runner::error::Error;
+use seed::Time;
+use seed::observe::{ObservedActivity, Observer};
+use seed::outcome::Outcome;
 use spans::SpanBuilder;
 
 /// The observer of the `run` command. It forwards events to the requested outputs.

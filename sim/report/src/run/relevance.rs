@@ -12,15 +12,15 @@ mod terms;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use explain::investigation::CausalChain;
 use host::EventWeight;
-use kernel::Time;
-use kernel::evidence::ViolationOperation;
-use kernel::investigation::CausalChain;
-use kernel::outcome::{RunTraceLine, Violation};
-use kernel::plan::FiredFault;
+use record::evidence::ViolationOperation;
+use seed::Time;
+use seed::outcome::{RunTraceLine, Violation};
+use seed::plan::FiredFault;
+use terms::{Terms, without_digits};
 
 use super::timeline::TimelineSelection;
-use terms::{Terms, without_digits};
 
 /// Minor events are ranked only if they are among this many latest events.
 const MINOR_EVENTS_MAX: usize = 30_000;

@@ -15,29 +15,26 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use kernel::evidence::NoteKind;
-use kernel::explanation::Findings;
-use kernel::internal::{RunSeries, TimeBreakdown, drawn_settings};
-use kernel::outcome::{Outcome, RunTraceLine, Verdict, Violation};
-use kernel::plan::FiredFault;
-use kernel::registry::Registry;
-use kernel::result::reported_notes;
-
-use kernel::scenario::{Scenario, Symptom};
+use explain::explanation::Findings;
+use explain::result::reported_notes;
+use performance::critical_path::TimeBreakdown;
+use performance::series::RunSeries;
+use record::evidence::NoteKind;
+use runner::session::Session;
+use seed::outcome::{Outcome, RunTraceLine, Verdict, Violation};
+use seed::plan::FiredFault;
+use seed::registry::Registry;
+use seed::run::drawn::drawn_settings;
+use seed::scenario::{Scenario, Symptom};
+use util::shell::shell_quote;
 
 use super::labels::HostLabels;
 use super::metrics::symptom_metrics;
-
 use crate::html::VerdictSeverity;
-use crate::run::death;
-use crate::run::idle;
-use crate::run::timeline;
+use crate::run::{death, idle, timeline};
 use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
 use crate::text::{format_seconds, humanise_units};
-use host::text::shell_quote;
-
-use kernel::session::Session;
 
 pub use evidence::format_labelled;
 
@@ -326,7 +323,7 @@ impl<'a> RunReport<'a> {
 
     /// Renders the timeline with at most `max_lines` events, or returns `None` if there is no
     /// trace.
-    pub(crate) fn render_timeline(&self, max_lines: usize) -> Option<String> {
+    pub fn render_timeline(&self, max_lines: usize) -> Option<String> {
         (!self.outcome.trace.is_empty()).then(|| {
             let (trace, selection) = self.select_timeline_events(max_lines);
             timeline::render_labelled_timeline(
@@ -380,7 +377,7 @@ fn violation_message(v: &Violation, indent: usize) -> String {
 }
 
 /// Returns a verdict in upper case, such as `NOT SHOWN`.
-pub(crate) fn verdict_label(verdict: Verdict) -> String {
+pub fn verdict_label(verdict: Verdict) -> String {
     verdict.word().replace('_', " ").to_uppercase()
 }
 

@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::EventWeight;
-use kernel::internal::Quantity;
-use kernel::outcome::RunTraceLine;
+use performance::series::Quantity;
+use seed::outcome::RunTraceLine;
 
 use super::curves::quantity_of_metric;
 use super::labels::HostLabels;

@@ -4,11 +4,11 @@ pub(crate) mod changes;
 pub(crate) mod wording;
 
 use host::human::{count_with_noun, format_percent, format_thousands};
-use kernel::internal::{
-    Lapse, LapseKind, OperationShares, Quantity, Queue, RunSeries, Share, Shares, TimeBreakdown,
-    Wait,
+use performance::critical_path::{
+    Lapse, LapseKind, OperationShares, Queue, Share, Shares, TimeBreakdown, Wait,
 };
-use kernel::outcome::Outcome;
+use performance::series::{Quantity, RunSeries};
+use seed::outcome::Outcome;
 use serde::Serialize;
 use wording::{class_name, describe_repeats, describe_share};
 
@@ -44,7 +44,7 @@ pub struct Why<'a> {
 
 /// How much of the load phase a resource was in use.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct ResourceUse {
+pub struct ResourceUse {
     /// `disk`, `cores`, `links` or `thread`.
     resource: &'static str,
     host: String,
@@ -71,7 +71,7 @@ fn describe_resource(alike: &[&ResourceUse], labels: &HostLabels) -> String {
 }
 
 /// The busiest first.
-pub(crate) fn resource_use(breakdown: &TimeBreakdown, series: &RunSeries) -> Vec<ResourceUse> {
+pub fn resource_use(breakdown: &TimeBreakdown, series: &RunSeries) -> Vec<ResourceUse> {
     let mut all = Vec::new();
     for (quantity, resource) in
         [(Quantity::DiskBusy, "disk"), (Quantity::CpuBusy, "cores"), (Quantity::LinkBusy, "links")]

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use host::human::format_significant;
-use host::statistics::quantile;
-use kernel::error::Error;
-use kernel::files::{check_writable, update_locked};
-use kernel::history::Trace;
-use kernel::internal::Share;
-use kernel::run::{Hooks, run_seed};
-use kernel::session::Session;
-use kernel::sweep::SweepResult;
-use kernel::sweep::baseline::{
+use performance::critical_path::Share;
+use runner::error::Error;
+use runner::files::{check_writable, update_locked};
+use runner::session::Session;
+use seed::history::Trace;
+use seed::run::{Hooks, run_seed};
+use sweep::SweepResult;
+use sweep::baseline::{
     Baseline, BaselineComparison, BaselineFile, Regression, TracedOperations, TracedWait,
 };
+use util::statistics::quantile;
 
 use super::summary::SweepSummary;
 use crate::run::curves::format_millis;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kernel::search::SearchTally;
-use kernel::sweep::coverage::StateFaultCoverage;
+use sweep::coverage::StateFaultCoverage;
+use sweep::search::SearchTally;
 
 use crate::table::{render_table, table_row};
 use crate::text::format_thousands;

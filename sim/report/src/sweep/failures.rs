@@ -1,6 +1,6 @@
 //! The failures in a sweep's summary, grouped by cause: one command, the seeds, and one violation.
 
-use kernel::sweep::tally::{FailureExample, FailuresOfCause};
+use sweep::tally::{FailureExample, FailuresOfCause};
 
 use super::summary::SweepSummary;
 use crate::run::death::{BUILT_IN_CHECK, class_label};

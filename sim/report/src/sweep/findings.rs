@@ -10,17 +10,17 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use host::text::is_toml;
-use kernel::origin;
-use kernel::sweep::SweepResult;
-use kernel::sweep::known::{KnownFailures, SwarmSample};
+use config::text::is_toml;
+use runner::error::Error;
+use runner::files::{check_writable, update_locked, write_atomically};
+use runner::origin;
+use runner::session::Session;
+use sweep::SweepResult;
+use sweep::known::{KnownFailures, SwarmSample};
 
 use super::suite::ScenarioSweepReport;
 use super::{github, junit, markdown};
 use crate::terminal::{defer_error, print_stderr_unescaped};
-use kernel::error::Error;
-use kernel::files::{check_writable, update_locked, write_atomically};
-use kernel::session::Session;
 
 /// The files that a sweep writes for a CI job, and the one that it reads.
 #[derive(Clone, Debug, Default)]
@@ -182,7 +182,7 @@ fn format_failed_seeds(suite: &ScenarioSweepReport, named: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kernel::sweep::kind::FailureKindKey;
+    use sweep::kind::FailureKindKey;
 
     use super::*;
     use crate::sweep::suite::FailureGroup;

@@ -7,9 +7,12 @@ mod metrics;
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use kernel::outcome::{FailureClass, exit};
-use kernel::registry::Registry;
-use kernel::sweep::SweepResult;
+use runner::error::Error;
+use runner::files::{check_writable, write_atomically};
+use seed::outcome::{FailureClass, exit};
+use seed::registry::Registry;
+use sweep::SweepResult;
+use sweep::tally::{CheckFailures, FailureExample};
 
 use super::saved_plans;
 use super::summary::SweepSummary;
@@ -20,9 +23,6 @@ use crate::html::{
 };
 use crate::terminal::{ColourMode, print_stderr};
 use crate::text::{format_seconds, format_thousands};
-use kernel::error::Error;
-use kernel::files::{check_writable, write_atomically};
-use kernel::sweep::tally::{CheckFailures, FailureExample};
 
 /// The report's section for one scenario.
 struct ScenarioReportSection {

@@ -2,20 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kernel::evidence::NoteKind;
-use kernel::origin::RunProvenance;
-use kernel::outcome::{FaultTally, exit};
-use kernel::result::CheckedItemCount;
-use kernel::root_cause::FailureCause;
-use kernel::saved_plans::PlanReplayReport;
-use kernel::search::SiteTotals;
-use kernel::sweep::baseline::BaselineComparison;
-use kernel::sweep::coverage::StateFaultCoverage;
-use kernel::sweep::kind::FailureKindKey;
-use kernel::sweep::tally::RecurringNote;
-use kernel::sweep::tally::SurvivedCrashes;
-use kernel::sweep::{SweepResult, SweepTally};
+use explain::result::CheckedItemCount;
+use explain::root_cause::FailureCause;
+use explain::saved_plans::PlanReplayReport;
+use record::evidence::NoteKind;
+use runner::origin::RunProvenance;
+use seed::outcome::{FaultTally, exit};
 use serde::Serialize;
+use sweep::baseline::BaselineComparison;
+use sweep::coverage::StateFaultCoverage;
+use sweep::kind::FailureKindKey;
+use sweep::search::SiteTotals;
+use sweep::tally::{RecurringNote, SurvivedCrashes};
+use sweep::{SweepResult, SweepTally};
 
 #[derive(Serialize)]
 struct SummaryLineJson<'a> {
@@ -188,7 +187,7 @@ pub fn render_summary_json_line(result: &SweepResult) -> String {
         interrupted: result.exit_code() == exit::INTERRUPTED,
         exit: result.exit_code(),
     };
-    kernel::json::to_json_line(&SummaryLineJson { summary })
+    runner::json::to_json_line(&SummaryLineJson { summary })
 }
 
 fn failure_kinds_json(tally: &SweepTally) -> Vec<FailureKindJson<'_>> {

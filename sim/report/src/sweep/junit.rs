@@ -1,6 +1,6 @@
 //! Findings as JUnit XML, in the schema of Ant's reports, which Jenkins and GitLab read.
 
-use kernel::origin::RunProvenance;
+use runner::origin::RunProvenance;
 
 use super::suite::{FailureGroup, REASON_CHARS_MAX, ScenarioSweepReport};
 use crate::table::truncate_line;

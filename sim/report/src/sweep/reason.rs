@@ -1,7 +1,7 @@
 //! Says why a seed of a sweep failed, in the same words for the terminal and for CI.
 
-use kernel::scenario::Scenario;
-use kernel::sweep::tally::FailureExample;
+use seed::scenario::Scenario;
+use sweep::tally::FailureExample;
 
 use crate::run::death;
 use crate::run::labels::HostLabels;

@@ -1,7 +1,7 @@
 //! The table of saved plans that were replayed before a sweep.
 
-use kernel::outcome::exit;
-use kernel::saved_plans::{PlanReplayReport, PlanReplayStatus};
+use explain::saved_plans::{PlanReplayReport, PlanReplayStatus};
+use seed::outcome::exit;
 
 use crate::table::{render_table, table_row, wrap_first_line};
 use crate::terminal::ColourMode;

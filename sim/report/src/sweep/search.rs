@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use host::human::format_percent;
 use host::unit::show_duration;
-use kernel::internal::IDLE_GAP_NS;
-use kernel::sweep::SweepTally;
+use seed::history::idle::IDLE_GAP_NS;
+use sweep::SweepTally;
 
 use crate::text::format_thousands;
 

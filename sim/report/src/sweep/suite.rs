@@ -1,10 +1,10 @@
 //! The data that the CI formats share: the failures of one scenario's sweep, grouped by cause.
 
-use kernel::origin::RunProvenance;
-use kernel::outcome::exit;
-use kernel::sweep::SweepResult;
-use kernel::sweep::kind::FailureKindKey;
-use kernel::sweep::tally::FailuresOfCause;
+use runner::origin::RunProvenance;
+use seed::outcome::exit;
+use sweep::SweepResult;
+use sweep::kind::FailureKindKey;
+use sweep::tally::FailuresOfCause;
 
 use super::failures::describe_cause;
 use super::summary::SweepSummary;

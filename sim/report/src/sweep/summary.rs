@@ -5,13 +5,13 @@
 
 use std::ops::Deref;
 
-use host::text::shell_quote;
-use kernel::evidence::NoteKind;
-use kernel::outcome::{Verdict, exit};
-use kernel::sweep::tally::{
+use record::evidence::NoteKind;
+use seed::outcome::{Verdict, exit};
+use sweep::tally::{
     FailedSeed, FaultKindTotals, InconclusiveSeeds, MetricSummary, SometimesCounts,
 };
-use kernel::sweep::{MissingSweepPart, SweepResult};
+use sweep::{MissingSweepPart, SweepResult};
+use util::shell::shell_quote;
 
 use super::{coverage, saved_plans, search};
 use crate::glossary::{checked_glossary_term, require_defined_headings};
@@ -194,7 +194,6 @@ impl SweepSummary<'_> {
             MissingSweepPart::DirWithoutSweep(dir) => {
                 format!("{} contains no sweep results", dir.display())
             }
-            other => format!("{other:?}"),
         })
     }
 

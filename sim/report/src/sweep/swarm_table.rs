@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use kernel::evidence::NoteKind;
-use kernel::outcome::exit;
-use kernel::sweep::tally::FailuresOfCause;
-use kernel::sweep::{MissingSweepPart, SweepResult};
+use record::evidence::NoteKind;
+use seed::outcome::exit;
+use sweep::tally::FailuresOfCause;
+use sweep::{MissingSweepPart, SweepResult};
 
 use super::failures::CAUSES_MAX;
 use super::summary::SweepSummary;

@@ -34,7 +34,7 @@ struct BugJson<'a> {
 
 /// Renders the output of `plants --format json`.
 pub fn render_json(result: &BugSearchResult) -> String {
-    kernel::json::to_json_line(&BugSearchJson {
+    runner::json::to_json_line(&BugSearchJson {
         plants: result.bugs.iter().map(bug_json).collect(),
         left_out: &result.skipped_bugs,
         ranges: SEED_RANGE_COUNT,

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use kernel::error::Error;
+use runner::error::Error;
 
 /// The number of ranges into which the seeds are split.
 pub(super) const SEED_RANGE_COUNT: u64 = 20;
@@ -19,7 +19,7 @@ pub(super) struct BugCatch {
     /// The index of the scenario in the default sweep.
     pub scenario_index: usize,
     /// The faults that a guided search had added to the seed.
-    pub aimed: Option<kernel::search::AimedRun>,
+    pub aimed: Option<sweep::search::AimedRun>,
 }
 
 /// The result of searching one range.
@@ -99,9 +99,9 @@ impl<T: Copy + PartialOrd> TimeToCatch<T> {
 
 #[cfg(test)]
 mod tests {
-    use kernel::claims::accept::quantile;
-    use kernel::outcome::exit;
     use report::text::format_thousands;
+    use runner::claims::accept::quantile;
+    use seed::outcome::exit;
 
     use super::*;
 

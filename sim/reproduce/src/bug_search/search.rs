@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use kernel::error::Error;
-use kernel::parallel::{ShouldStopFn, lock_ignoring_poison, parallel_for_each};
-use kernel::search::AimedRun;
-use kernel::session::Session;
 use report::progress::ProgressLine;
+use runner::error::Error;
+use runner::parallel::{ShouldStopFn, lock_ignoring_poison, parallel_for_each};
+use runner::session::Session;
+use sweep::search::AimedRun;
 
 use super::range::{SEED_RANGE_COUNT, SeedRangeResult};
 use super::result::{BugCatchStats, BugSearchResult, ShrunkCaseSize};
@@ -164,7 +164,7 @@ impl<'a> BugSearch<'a> {
             }
             let scenario = &target.swarm_scenarios[catch.scenario_index];
             let (scenario, _) = AimedRun::prepare(catch.aimed.as_ref(), scenario, catch.seed);
-            let size = kernel::shrink::shrink_and_count(
+            let size = explain::shrink::shrink_and_count(
                 self.session,
                 &scenario,
                 &target.run_options(catch.seed),

@@ -3,16 +3,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::parallel::ShouldStopFn;
-use kernel::result::SeedResult;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::scenario::Scenario;
-use kernel::search::{AimedRun, Planner, SiteMemory};
-use kernel::session::{Session, require_known_name};
-use kernel::shrink::FailureIdentity;
+use explain::result::SeedResult;
+use explain::shrink::FailureIdentity;
+use runner::error::Error;
+use runner::parallel::ShouldStopFn;
+use runner::session::{Session, require_known_name};
+use seed::history::Trace;
+use seed::run::{Hooks, Options, run_seed};
+use seed::scenario::Scenario;
 use serde::Serialize;
+use sweep::search::{AimedRun, Planner, SiteMemory};
 
 use super::range::{BugCatch, SeedRangeResult, run_seeds_until_caught};
 

@@ -1,8 +1,8 @@
 //! The result of a calibration: quartiles for each size, and a linear cost for each kind of work.
 
 use host::Microbenchmark;
-use host::statistics::quantile;
 use serde::Serialize;
+use util::statistics::quantile;
 
 use super::environment::CalibrationEnvironment;
 

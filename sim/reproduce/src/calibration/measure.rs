@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use host::real::Machine;
 use host::{BenchmarkFn, Host, Microbenchmark};
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::registry::Registry;
 use report::progress::ProgressLine;
+use runner::error::Error;
+use seed::outcome::exit;
+use seed::registry::Registry;
 
 use super::cost::{BenchmarkTiming, MeasuredCosts, WorkKindCost};
 use super::environment::CalibrationEnvironment;

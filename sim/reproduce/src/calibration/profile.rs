@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use kernel::error::Error;
-use kernel::library::machine::MEASURED_COSTS_FILE_PREFIX;
-use kernel::text::quote_toml_string;
+use runner::error::Error;
+use runner::library::machine::MEASURED_COSTS_FILE_PREFIX;
+use runner::text::quote_toml_string;
 
 use super::cost::{BenchmarkTiming, MeasuredCosts};
 use super::text::format_duration;
@@ -71,7 +71,7 @@ pub fn render_profile_toml(costs: &MeasuredCosts) -> String {
 #[cfg(test)]
 mod tests {
     use host::Microbenchmark;
-    use kernel::outcome::exit;
+    use seed::outcome::exit;
 
     use super::*;
     use crate::calibration::cost::WorkKindCost;
@@ -110,9 +110,9 @@ mod tests {
             load: "0".into(),
         };
         let text = render_profile_toml(&MeasuredCosts { environment, rounds: 3, kinds });
-        let doc = kernel::doc::TomlDoc::parse("m.toml", &text, "profile").unwrap();
+        let doc = config::doc::TomlDoc::parse("m.toml", &text, "profile").unwrap();
         let value = |key: &str| match &doc.get(&format!("profile.cost.crc.{key}")).unwrap().value {
-            kernel::doc::RawValue::One(text) => text.clone(),
+            config::doc::RawValue::One(text) => text.clone(),
             other => panic!("{other:?}"),
         };
         assert_eq!(

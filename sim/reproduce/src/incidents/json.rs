@@ -16,7 +16,7 @@ struct IncidentJson<'a> {
     differs: &'a str,
     symptoms: &'a [String],
     cure: &'a str,
-    /// The runs with and without the fix, as [`kernel::outcome::Outcome::json`] serialises them.
+    /// The runs with and without the fix, as [`seed::outcome::Outcome::json`] serialises them.
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<serde_json::Value>,
     /// Why the incident could not be run.
@@ -40,7 +40,7 @@ fn incident_json_line(entry: &IncidentMatch) -> String {
     let report = &incident.report;
     let pair = reproduction_runs.as_ref().and_then(|runs| runs.as_ref().ok());
     let error = reproduction_runs.as_ref().and_then(|runs| runs.as_ref().err());
-    kernel::json::to_json_line(&IncidentJson {
+    runner::json::to_json_line(&IncidentJson {
         name: &incident.name,
         symptom: &report.symptom.0,
         system: &report.system.0,

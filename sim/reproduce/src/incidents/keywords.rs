@@ -1,7 +1,7 @@
 //! Keyword search over incidents.
 
-use kernel::library::IncidentEntry;
-use kernel::scenario::PublishedIncident;
+use runner::library::IncidentEntry;
+use seed::scenario::PublishedIncident;
 
 /// The number of leading characters of a keyword that must match, so that "stops" finds "stopped".
 const KEYWORD_STEM_CHARS: usize = 4;

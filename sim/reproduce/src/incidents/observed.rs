@@ -6,13 +6,13 @@
 
 use std::path::Path;
 
-use host::text;
+use config::doc::{Problem, SettingsReader, TomlDoc};
+use config::text;
 use host::unit::{nanos, parse_duration, parse_size};
-use kernel::check::{Measure, MetricUnit};
-use kernel::doc::{Problem, SettingsReader, TomlDoc};
-use kernel::error::{Error, join_problems};
-use kernel::registry::Registry;
-use kernel::scenario::{Compare, Symptom};
+use runner::error::{Error, join_problems};
+use seed::check::{Measure, MetricUnit};
+use seed::registry::Registry;
+use seed::scenario::{Compare, Symptom};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -126,7 +126,7 @@ fn parse_toml_observations(
         let checks = registry.checks.iter().map(|check| check.word);
         reader.add_problem(
             "violates",
-            kernel::registry::unknown_name_error("check", violated_check, checks),
+            seed::registry::unknown_name_error("check", violated_check, checks),
         );
     }
     for (name, _) in &registry.measures {

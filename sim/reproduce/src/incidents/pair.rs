@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use kernel::error::{Error, worst_exit_code};
-use kernel::history::Trace;
-use kernel::library::IncidentEntry;
-use kernel::outcome::Outcome;
-use kernel::run::{Hooks, format_metric, run_seed};
-use kernel::scenario::{Scenario, Symptom};
-use kernel::session::Session;
+use runner::error::{Error, worst_exit_code};
+use runner::library::IncidentEntry;
+use runner::session::Session;
+use seed::history::Trace;
+use seed::outcome::Outcome;
+use seed::run::{Hooks, format_metric, run_seed};
+use seed::scenario::{Scenario, Symptom};
 
 pub(super) struct IncidentRunPair {
     /// The scenario of the incident.

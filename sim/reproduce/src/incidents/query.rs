@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use kernel::error::{Error, worst_exit_code};
-use kernel::history::Trace;
-use kernel::library::IncidentEntry;
-use kernel::outcome::exit;
-use kernel::session::{Session, require_known_name};
 use report::progress::ProgressLine;
+use runner::error::{Error, worst_exit_code};
+use runner::library::IncidentEntry;
+use runner::session::{Session, require_known_name};
+use seed::history::Trace;
+use seed::outcome::exit;
 
 use super::keywords::best_keyword_matches;
 use super::observed::{SymptomComparison, UserObservations};

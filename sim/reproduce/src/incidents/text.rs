@@ -1,13 +1,13 @@
 //! Incidents as terminal text: a list grouped by symptom, or the details of one incident.
 
-use host::text::shell_quote;
-use kernel::library::IncidentEntry;
-use kernel::outcome::Outcome;
-use kernel::scenario::PublishedIncident;
-use kernel::session::Session;
 use report::run::text::{MetricFilter, RunReport};
 use report::table::{render_table, table_row, wrap_text};
 use report::terminal::ColourMode;
+use runner::library::IncidentEntry;
+use runner::session::Session;
+use seed::outcome::Outcome;
+use seed::scenario::PublishedIncident;
+use util::shell::shell_quote;
 
 use super::observed::SymptomComparison;
 use super::pair::IncidentRunPair;

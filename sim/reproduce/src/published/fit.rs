@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use kernel::claims::accept::scale_constant;
-use kernel::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::profile::Constant;
-use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known_name};
-use kernel::sweep::batch::{MetricValues, ScenarioRuns, ScenarioSeeds};
-use report::interrupt::InterruptHandler;
+use hardware::profile::Constant;
+use interrupt::InterruptHandler;
+use runner::claims::accept::scale_constant;
+use runner::claims::{ClaimRole, ClaimRow, SimulatedQuantity};
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::session::{Session, require_known_name};
+use seed::scenario::Scenario;
+use sweep::batch::{MetricValues, ScenarioRuns, ScenarioSeeds};
 
 use super::score::ScoredRow;
 use super::selection::ClaimSelection;

@@ -63,7 +63,7 @@ struct ElasticityCellJson<'a> {
 /// Renders the output of `reproduce --format json`.
 pub fn render_json(result: &ClaimReproductionResult<'_>) -> String {
     let rows = &result.claim_scores.rows;
-    kernel::json::to_json_line(&ReproductionJson {
+    runner::json::to_json_line(&ReproductionJson {
         rows: rows.iter().map(scored_row_json).collect(),
         sensitivity: result.sensitivity.as_ref().map(|found| elasticities_json(found, rows)),
     })

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use kernel::error::Error;
-use kernel::scenario::Scenario;
-use kernel::session::Session;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
+use runner::error::Error;
+use runner::session::Session;
+use seed::scenario::Scenario;
 
 use super::fit::{ProfileFit, fit_constants};
 use super::score::ClaimScores;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{ClaimAgreement, Spread, compare_ordering, compare_with_published};
-use kernel::claims::audit::constants_affecting_claim;
-use kernel::claims::figure::{PrintedFigure, PublishedValue};
-use kernel::claims::{ClaimRow, SimulatedQuantity};
-use kernel::error::Error;
-use kernel::run::POLL_OVERHEAD_MAX_PPM;
-use kernel::scenario::Scenario;
-use kernel::sweep::batch::{MetricValues, ScenarioRuns};
+use runner::claims::accept::{ClaimAgreement, Spread, compare_ordering, compare_with_published};
+use runner::claims::audit::constants_affecting_claim;
+use runner::claims::figure::{PrintedFigure, PublishedValue};
+use runner::claims::{ClaimRow, SimulatedQuantity};
+use runner::error::Error;
+use seed::run::POLL_OVERHEAD_MAX_PPM;
+use seed::scenario::Scenario;
+use sweep::batch::{MetricValues, ScenarioRuns};
 
 pub(crate) type RunsByScenario = BTreeMap<String, Arc<ScenarioRuns>>;
 
@@ -113,7 +113,7 @@ impl ScoredRow {
 pub(super) fn max_poll_overhead_ppm(runs: &ScenarioRuns) -> u64 {
     runs.results
         .values()
-        .map(|run| kernel::run::poll_overhead_ppm(run.polls, run.virtual_ns))
+        .map(|run| seed::run::poll_overhead_ppm(run.polls, run.virtual_ns))
         .max()
         .unwrap_or_default()
 }

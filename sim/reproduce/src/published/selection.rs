@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::audit::{ScenarioPair, audit, sibling_scenario_pairs};
-use kernel::claims::layout::placeholder_names;
-use kernel::claims::{ClaimRow, SimulatedQuantity};
-use kernel::error::{Error, join_problems, worst_exit_code};
-use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known_name};
-use kernel::sweep::batch::{ScenarioRuns, ScenarioSeeds};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
+use runner::claims::audit::{ScenarioPair, audit, sibling_scenario_pairs};
+use runner::claims::layout::placeholder_names;
+use runner::claims::{ClaimRow, SimulatedQuantity};
+use runner::error::{Error, join_problems, worst_exit_code};
+use runner::session::{Session, require_known_name};
+use seed::scenario::Scenario;
+use sweep::batch::{ScenarioRuns, ScenarioSeeds};
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
 use crate::batch::run_scenario_batch;
@@ -73,7 +73,7 @@ impl ClaimSelection<'_> {
             all_scenarios.push(load(name)?);
         }
         let mut given_paths_by_name = BTreeMap::new();
-        if let Some(path) = subject.filter(|subject| host::text::is_toml(subject)) {
+        if let Some(path) = subject.filter(|subject| config::text::is_toml(subject)) {
             let scenario = load(path)?;
             all_scenarios.retain(|s| s.name != scenario.name);
             given_paths_by_name.insert(scenario.name.clone(), path.to_string());

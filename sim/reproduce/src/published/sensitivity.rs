@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::claims::accept::{elasticity, scale_constant};
-use kernel::claims::audit::uncertain_constants;
-use kernel::error::Error;
-use kernel::sweep::batch::ScenarioSeeds;
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
+use runner::claims::accept::{elasticity, scale_constant};
+use runner::claims::audit::uncertain_constants;
+use runner::error::Error;
+use sweep::batch::ScenarioSeeds;
 
 use super::score::{ClaimScores, RunsByScenario, ScoredRow};
 use super::selection::ClaimSelection;

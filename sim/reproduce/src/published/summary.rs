@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kernel::claims::ClaimRole;
-use kernel::claims::accept::ClaimAgreement;
-use kernel::claims::audit::ScenarioPair;
-use kernel::claims::layout::{ReportLayout, fill_placeholders};
-use kernel::run::POLL_OVERHEAD_MAX_PPM;
-use kernel::sweep::batch::ScenarioRuns;
 use report::run::text::format_ppm_as_percent;
 use report::table::{table_row, truncate_line};
 use report::text::format_thousands;
+use runner::claims::ClaimRole;
+use runner::claims::accept::ClaimAgreement;
+use runner::claims::audit::ScenarioPair;
+use runner::claims::layout::{ReportLayout, fill_placeholders};
+use seed::run::POLL_OVERHEAD_MAX_PPM;
+use sweep::batch::ScenarioRuns;
 
 use super::score::{RunsByScenario, ScoredRow, max_poll_overhead_ppm};
 

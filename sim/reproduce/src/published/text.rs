@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use host::text::shell_quote;
-use kernel::claims::accept::ClaimAgreement;
-use kernel::claims::layout::ReportLayout;
-use kernel::claims::{ClaimRole, ClaimRow};
 use report::glossary::require_defined_headings;
 use report::table::{render_table, table_row, truncate_line, with_row_notes, wrap_text};
 use report::terminal::ColourMode;
+use runner::claims::accept::ClaimAgreement;
+use runner::claims::layout::ReportLayout;
+use runner::claims::{ClaimRole, ClaimRow};
+use util::shell::shell_quote;
 
 use super::fit::{FittedConstant, ProfileFit};
 use super::run::ClaimReproductionResult;

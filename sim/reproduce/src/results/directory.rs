@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::session::Session;
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::session::Session;
 
 use super::diff::diff_lines;
 

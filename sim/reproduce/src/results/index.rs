@@ -6,10 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use kernel::scenario::{Scenario, Symptom};
-use kernel::session::Session;
 use report::run::metrics::listed_metrics;
 use report::table::truncate_line;
+use runner::session::Session;
+use seed::scenario::{Scenario, Symptom};
 
 use super::markdown::markdown_table;
 

@@ -10,16 +10,16 @@
 
 use std::collections::BTreeSet;
 
-use kernel::claims::ClaimRow;
-use kernel::claims::layout::{ReportLayout, ReportTable};
-use kernel::error::{Error, join_problems};
-use kernel::hash::short_hash;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::scenario::Scenario;
-use kernel::session::Session;
+use interrupt::InterruptHandler;
 use report::glossary::require_defined_headings;
-use report::interrupt::InterruptHandler;
 use report::table::table_row;
+use runner::claims::ClaimRow;
+use runner::claims::layout::{ReportLayout, ReportTable};
+use runner::error::{Error, join_problems};
+use runner::hash::short_hash;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::scenario::Scenario;
 
 use super::markdown::markdown_table;
 use super::stamp::format_provenance_line;

@@ -4,18 +4,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use kernel::error::Error;
-use kernel::history::Trace;
-use kernel::outcome::Outcome;
-use kernel::parallel::parallel_map;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::scenario::Scenario;
-use kernel::session::Session;
-use kernel::sweep::batch::{ScenarioRuns, ScenarioSeeds};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::run::text::{DigestVisibility, MetricFilter, RunReport};
 use report::sweep::SweepSummary;
 use report::terminal::ColourMode;
+use runner::error::Error;
+use runner::parallel::parallel_map;
+use runner::session::Session;
+use seed::history::Trace;
+use seed::run::{Hooks, Options, run_seed};
+use seed::scenario::Scenario;
+use sweep::batch::{ScenarioRuns, ScenarioSeeds};
 
 use crate::batch::run_scenario_batch;
 

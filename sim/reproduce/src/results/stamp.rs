@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use kernel::session::Session;
+use runner::session::Session;
 
 /// Returns a line with the current commit and the command (`arguments`) that regenerates the
 /// result. Returns an empty string outside a git repository.

@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::hash::short_hash;
-use kernel::outcome::exit;
-use kernel::parallel::ShouldStopFn;
-use kernel::session::Session;
-use kernel::study::{LoadedStudy, StudyConfig, StudySpec, ValidatedStudy};
-use report::study::{StudyReport, heat_map_file_name, progress_callback};
 use report::terminal::ColourMode;
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::hash::short_hash;
+use runner::parallel::ShouldStopFn;
+use runner::session::Session;
+use seed::outcome::exit;
+use study::render::{StudyReport, heat_map_file_name, progress_callback};
+use study::{LoadedStudy, Study, StudyConfig, StudySpec, ValidatedStudy};
 
 use super::directory::{
     OutdatedResultFile, ResultsDir, create_directory, find_orphaned_files, locate_results_dir,
@@ -94,7 +94,7 @@ pub fn update_study(
     written: &mut dyn FnMut(&Path),
 ) -> Result<bool, Error> {
     let dir = locate_results_dir(session)?.join(STUDIES_SUBDIR);
-    if host::text::is_toml(&config.spec.name_or_path) {
+    if config::text::is_toml(&config.spec.name_or_path) {
         return Err(Error::usage("--update-results takes the name of a study, not a path"));
     }
     let Some(files) = generate_study_files(session, config, stop)? else { return Ok(false) };
@@ -116,7 +116,7 @@ pub(super) fn update_or_check_studies(
     let dir = results.path.join(STUDIES_SUBDIR);
     let mut generated = BTreeSet::new();
     for name in session.library.study_names() {
-        let study = session.library.study(&name)?;
+        let study = Study::load(&session.library, &name)?;
         generated.insert(format!("{name}.txt"));
         for (at, column) in study.map.iter().flat_map(|map| &map.columns).enumerate() {
             let column = (at > 0).then_some(study.columns[*column].name.as_str());

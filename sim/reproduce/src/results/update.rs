@@ -5,13 +5,13 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kernel::error::Error;
-use kernel::outcome::exit;
-use kernel::parallel::{jobs_or_cpu_count, parallel_for_each};
-use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known_name};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::progress::ProgressLine;
+use runner::error::Error;
+use runner::parallel::{jobs_or_cpu_count, parallel_for_each};
+use runner::session::{Session, require_known_name};
+use seed::outcome::exit;
+use seed::scenario::Scenario;
 
 use super::directory::{OutdatedResultFile, ResultsDir, find_orphaned_files};
 use super::index::render_results_index;

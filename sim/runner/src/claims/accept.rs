@@ -33,7 +33,7 @@ const MEASUREMENT_NOISE: f64 = 0.1;
 
 /// Returns the smallest of the sorted values that at least `percent`% of them do not exceed.
 pub fn quantile<T>(sorted: &[T], percent: usize) -> Option<&T> {
-    host::statistics::quantile(sorted, percent as u64 * 10_000)
+    util::statistics::quantile(sorted, percent as u64 * 10_000)
 }
 
 /// The distribution of a metric over many seeds.

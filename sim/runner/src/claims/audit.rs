@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use seed::doc::Problem;
-use seed::profile::Constant;
+use config::doc::Problem;
+use hardware::profile::Constant;
 use seed::registry::unknown_name_error;
 use seed::scenario::Scenario;
 use seed::scenario::sibling::{Difference, differences};

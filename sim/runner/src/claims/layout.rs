@@ -11,7 +11,7 @@
 //! Every placeholder must name a row that some scenario claims, and every claimed row must appear,
 //! so that no claim is hidden. Only tables and explanations are supported.
 
-use seed::doc::{Problem, SettingsReader, TomlDoc};
+use config::doc::{Problem, SettingsReader, TomlDoc};
 use seed::registry::unknown_name_error;
 
 use super::ClaimRow;

@@ -7,8 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use host::internal::copy_table;
-use seed::doc::{RawValue, SettingsReader, TomlDoc};
+use config::doc::{RawValue, SettingsReader, TomlDoc, copy_table};
 
 use super::{LoadError, error_at_key};
 

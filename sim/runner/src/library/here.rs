@@ -1,8 +1,8 @@
 //! Quotes what `{here}` has expanded to in the settings that are split like a shell's command line, so
 //! that a scenario works in a directory with a space, a quote or `{id}` in its name.
 
-use host::internal::quote_in_setting;
-use seed::doc::{RawValue, TomlDoc};
+use config::doc::{RawValue, TomlDoc};
+use util::shell::quote_in_setting;
 
 /// The last parts of the keys that hold a command line or a list of words.
 const SPLIT_KEYS: [&str; 12] = [

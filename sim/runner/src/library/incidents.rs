@@ -4,7 +4,7 @@
 //!
 //! Incidents are run like any other scenario.
 
-use seed::doc::{SettingsReader, TomlDoc};
+use config::doc::{SettingsReader, TomlDoc};
 use seed::scenario::PublishedIncident;
 
 use super::{INCIDENTS_DIR, Library, LoadError};

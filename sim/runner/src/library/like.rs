@@ -13,14 +13,14 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use host::text::is_toml;
+use config::doc::{LocatedValue, RawValue, TomlDoc};
+use config::text::is_toml;
 
 use super::copy::expand_copied_faults;
 use super::{
     HERE_PLACEHOLDER, Library, LoadError, TUNE_TABLE, error_at_key, read_text_file,
     unknown_name_hint,
 };
-use seed::doc::{LocatedValue, RawValue, TomlDoc};
 
 /// The keys that describe one particular scenario, and are not inherited.
 const NON_INHERITED_KEYS: [&str; 9] = [

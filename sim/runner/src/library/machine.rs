@@ -7,8 +7,8 @@
 
 use std::path::Path;
 
-use host::text::is_toml;
-use seed::doc::{RawValue, TomlDoc};
+use config::doc::{RawValue, TomlDoc};
+use config::text::is_toml;
 use seed::registry::EmbeddedFile;
 
 use super::{Library, LoadError, error_at_key, read_text_file, unknown_name_hint};
@@ -186,7 +186,7 @@ fn validate_measured_costs(measured: &TomlDoc) -> Result<(), LoadError> {
     Ok(())
 }
 
-pub(crate) fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
+pub fn scalar_value(doc: &TomlDoc, key: &str) -> Option<String> {
     match &doc.get(key)?.value {
         RawValue::One(name) => Some(name.clone()),
         RawValue::Many(_) => None,

@@ -1,8 +1,8 @@
 //! The keys that a scenario accepts but does not set. Those without a default are not among its
 //! effective values, where `--set` looks first.
 
+use config::doc::{LocatedValue, RawValue, TomlDoc};
 use host::settings::SettingField;
-use seed::doc::{LocatedValue, RawValue, TomlDoc};
 use seed::registry::Registry;
 use seed::scenario::keys::table_schemas;
 

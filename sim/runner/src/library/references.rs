@@ -2,22 +2,17 @@
 //! those that `[compose]` supplies. A run gets the values. What is shown or stored gets only their
 //! hashes, so that results are stale once a value changes.
 
-#[cfg(feature = "full")]
-mod compose;
-
-use seed::doc::TomlDoc;
+use config::doc::TomlDoc;
 use seed::registry::Registry;
 use seed::scenario::Scenario;
 
 use super::LoadError;
+use crate::external_programs::support;
 use crate::hash::short_hash;
 
 /// Like [`Scenario::read`], with the references resolved.
 pub(super) fn read(name: &str, doc: TomlDoc, registry: &Registry) -> Result<Scenario, LoadError> {
-    #[cfg(feature = "full")]
-    let (doc, references) = compose::resolve(doc)?;
-    #[cfg(not(feature = "full"))]
-    let references = BTreeMap::<String, String>::new();
+    let (doc, references) = support().resolve_compose(doc)?;
     let mut scenario = Scenario::read(name, &doc, registry).map_err(LoadError::Data)?;
     // Reports and hashes see `effective`. Runs keep the values that were read.
     for setting in &mut scenario.effective {

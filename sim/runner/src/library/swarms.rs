@@ -3,15 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use config::text::is_toml;
 use host::settings::suggest_spelling;
-use host::text::is_toml;
 
 use super::{Library, LoadError};
 
 impl Library {
     /// The names of each node's swarms, by descending weight. An invalid file is an error, because
     /// a sweep must not pass without one of its swarms.
-    #[doc(hidden)]
     pub fn swarms_by_node(&self) -> Result<BTreeMap<String, Vec<String>>, LoadError> {
         let mut swarms = Vec::new();
         for name in self.scenario_names() {
@@ -29,7 +28,6 @@ impl Library {
 
     /// The swarms of the node `name`, or `None` if `name` is to be loaded as a scenario. A scenario
     /// takes precedence over a node of the same name.
-    #[doc(hidden)]
     pub fn swarms_of(&self, name: &str) -> Result<Option<Vec<String>>, LoadError> {
         let scenario = self.read_named("scenarios", &self.registry.scenarios, name);
         if is_toml(name) || !matches!(scenario, Err(LoadError::Usage(_))) {

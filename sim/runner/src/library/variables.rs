@@ -1,12 +1,12 @@
 //! Rejects a variable that nothing uses. It is usually a misspelt one of the base scenario, which
 //! would then run with its default.
 
-use seed::doc::{Problem, RawValue, TomlDoc};
+use config::doc::{Problem, RawValue, TomlDoc};
 use seed::registry::did_you_mean;
 use seed::scenario::Scenario;
 
 use super::LoadError;
-use crate::external_programs::initial_files_contain;
+use crate::external_programs::support;
 
 /// Checks the variables `defined_here`. `doc` includes what the scenario inherits.
 pub(super) fn reject_unused(
@@ -21,7 +21,7 @@ pub(super) fn reject_unused(
             Some(RawValue::Many(values)) => values.iter().any(|it| it.contains(&placeholder)),
             None => false,
         };
-        doc.keys().any(in_value) || initial_files_contain(scenario, &placeholder)
+        doc.keys().any(in_value) || support().initial_files_contain(scenario, &placeholder)
     };
     let Some(name) = defined_here.iter().find(|name| !is_used(name)) else { return Ok(()) };
     let all = doc.children("vars");

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::external_programs::{Access, find_user_command};
+use crate::external_programs::{Access, support};
 use crate::hash::file_hash;
 
 /// A file that was only looked up is hashed up to this size. Python only looks up the source of a
@@ -18,7 +18,7 @@ const LOOKUP_HASH_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum State {
+pub enum State {
     Absent,
     Directory,
     /// The target of a link, or the executable of a command.
@@ -34,11 +34,13 @@ pub(crate) enum State {
 }
 
 impl State {
-    pub(crate) fn now(path: &Path, access: Access) -> State {
+    pub fn now(path: &Path, access: Access) -> State {
         let leads_to = |target: &Path| State::LeadsTo(target.display().to_string());
         match access {
             Access::List | Access::AnyEntry => State::Names(names_in(path, |_| true)),
-            Access::Command => find_user_command(path).map_or(State::Absent, |it| leads_to(&it)),
+            Access::Command => {
+                support().find_user_command(path).map_or(State::Absent, |it| leads_to(&it))
+            }
             Access::Read | Access::Lookup | Access::FailedLookup => match metadata(path, access) {
                 Some(it) if it.is_dir() => State::Directory,
                 Some(it) if it.is_symlink() => leads_to(&path.read_link().unwrap_or_default()),

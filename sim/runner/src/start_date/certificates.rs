@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use host::settings::Setting;
 use memchr::memmem::find_iter;
-use seed::internal::StartDate;
+use seed::scenario::date::StartDate;
 
 /// The tag and the length of a `UTCTime` and of a `GeneralizedTime`.
 const TIME_HEADERS: [[u8; 2]; 2] = [[0x17, 13], [0x18, 15]];
@@ -24,7 +24,7 @@ const KEYTOOL_VALIDITY_SECONDS: u64 = 90 * 86_400;
 
 /// In seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Validity {
+pub struct Validity {
     pub not_before: u64,
     pub not_after: u64,
 }
@@ -37,7 +37,7 @@ impl Validity {
     }
 }
 
-pub(super) fn find(bytes: &[u8]) -> Vec<Validity> {
+pub fn find(bytes: &[u8]) -> Vec<Validity> {
     let mut found = find_in_der(bytes);
     found.extend(find_in_pem(bytes));
     for at in find_iter(bytes, ENCODED_PEM_START) {

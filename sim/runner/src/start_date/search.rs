@@ -9,11 +9,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use host::Mutex;
-use host::internal::directories::{checkout_containing, holds_dependencies, is_build_directory};
 use object::{Object, ObjectSection, ReadCache};
 use seed::registry::Params;
+use util::directories::{checkout_containing, holds_dependencies, is_build_directory};
 
 use super::certificates::{self, Validity};
+use crate::external_programs::support;
 
 /// Parts of the paths of certificates, keystores and their directories.
 const PATH_HINTS: [&str; 13] = [
@@ -25,7 +26,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The search of a directory ends after this many entries, the nearest first.
 const ENTRY_COUNT_MAX: usize = 50_000;
 /// Directories with these names are not the user's own, or differ between checkouts.
-const FOREIGN_NAMES: [&str; 7] =
+pub const FOREIGN_NAMES: [&str; 7] =
     [".git", ".hg", ".jj", "__pycache__", "node_modules", "site-packages", "dist-packages"];
 /// Where software is installed. The machine's own certificates there must not change a seed.
 const SYSTEM_DIRECTORIES: [&str; 8] =
@@ -73,9 +74,8 @@ impl Found {
             .flat_map(|(_, value)| words_of(value))
             .collect::<Vec<_>>();
         if !text("image").is_empty() {
-            #[cfg(feature = "full")]
             for reference in ["image", "previous_image"].map(text) {
-                self.nearby.extend(image::find(reference, &directory, &words));
+                self.nearby.extend(support().certificates_in_image(reference, &directory, &words));
             }
             return;
         }
@@ -165,14 +165,14 @@ impl Found {
 }
 
 /// What may be paths in a command, a script or a configuration file.
-fn words_of(text: &str) -> Vec<String> {
+pub fn words_of(text: &str) -> Vec<String> {
     let quoted = shlex::split(text).unwrap_or_default();
     let values = quoted.iter().filter_map(|word| word.rsplit('=').next());
     let bare = text.split(|it: char| it.is_whitespace() || "'\"=,:;()".contains(it));
     values.chain(bare).filter(|word| !word.is_empty()).map(String::from).collect()
 }
 
-fn has_hint(path: &str) -> bool {
+pub fn has_hint(path: &str) -> bool {
     let path = path.to_ascii_lowercase();
     PATH_HINTS.iter().any(|hint| path.contains(hint)) || path.ends_with(".pfx")
 }
@@ -196,12 +196,12 @@ fn is_elf(path: &Path) -> bool {
     File::open(path).is_ok_and(|file| object::FileKind::parse(&ReadCache::new(file)).is_ok())
 }
 
-fn in_small_file(path: &Path) -> Vec<Validity> {
+pub fn in_small_file(path: &Path) -> Vec<Validity> {
     if path.metadata().is_ok_and(|it| it.len() <= FILE_BYTES_MAX) { in_file(path) } else { vec![] }
 }
 
 /// Of an executable it reads only the constants, because a test's debug information is much larger.
-fn in_file(path: &Path) -> Vec<Validity> {
+pub fn in_file(path: &Path) -> Vec<Validity> {
     let Some(metadata) = path.metadata().ok().filter(|it| it.is_file() && it.len() > 0) else {
         return Vec::new();
     };
@@ -220,7 +220,7 @@ fn in_file(path: &Path) -> Vec<Validity> {
 }
 
 /// A command loads its scenario many times. `key` must change with what `find` reads.
-fn cached(key: String, find: impl FnOnce() -> Option<Vec<Validity>>) -> Vec<Validity> {
+pub fn cached(key: String, find: impl FnOnce() -> Option<Vec<Validity>>) -> Vec<Validity> {
     static CACHE: Mutex<BTreeMap<String, Vec<Validity>>> = Mutex::new(BTreeMap::new());
     if let Some(found) = CACHE.lock().get(&key) {
         return found.clone();
@@ -228,51 +228,4 @@ fn cached(key: String, find: impl FnOnce() -> Option<Vec<Validity>>) -> Vec<Vali
     let found = find().unwrap_or_default();
     CACHE.lock().insert(key, found.clone());
     found
-}
-
-#[cfg(feature = "full")]
-mod image {
-    use host::settings::Text;
-    use programs::internal::{Image, ImageSettings, NodeKind};
-
-    use super::*;
-
-    /// Also searches the files that the image's command or `words` name.
-    pub fn find(reference: &str, directory: &Path, words: &[String]) -> Vec<Validity> {
-        let settings = ImageSettings { image: Text(reference.into()), ..ImageSettings::default() };
-        let Ok(image) = settings.open_image(directory) else { return Vec::new() };
-        let mut found = cached(image.id.clone(), || Some(by_path(&image)));
-        let config = &image.config;
-        let own = config.entrypoint.iter().chain(&config.cmd).chain(&config.env);
-        found.extend(config.env.iter().flat_map(|it| certificates::find(it.as_bytes())));
-        for word in own.flat_map(|it| words_of(it)).chain(words.iter().cloned()) {
-            for start in [&config.working_dir, "usr/local/bin"] {
-                let id = image.resolve(&Path::new("/").join(start).join(&word));
-                if let Some(NodeKind::File { contents, .. }) = id.map(|id| &image.node(id).kind) {
-                    found.extend(in_file(contents));
-                }
-            }
-        }
-        found
-    }
-
-    fn by_path(image: &Image) -> Vec<Validity> {
-        let mut found = Vec::new();
-        let mut nodes = vec![(Image::ROOT, false)];
-        while let Some((id, is_likely)) = nodes.pop() {
-            match &image.node(id).kind {
-                NodeKind::Directory(entries) => {
-                    nodes.extend(entries.iter().filter_map(|(name, id)| {
-                        let name = name.to_str().filter(|it| !FOREIGN_NAMES.contains(it))?;
-                        Some((*id, is_likely || has_hint(name)))
-                    }))
-                }
-                NodeKind::File { contents, .. } if is_likely => {
-                    found.extend(in_small_file(contents))
-                }
-                _ => {}
-            }
-        }
-        found
-    }
 }

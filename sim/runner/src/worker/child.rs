@@ -14,6 +14,7 @@ use seed::outcome::exit;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
+use crate::external_programs::support;
 use crate::json;
 use crate::result_store::add_checksum;
 
@@ -86,8 +87,22 @@ pub fn set_rlimits(memory: Size) -> Result<(), Error> {
             |e| Error::new(exit::IO, format!("cannot set the worker's resource limits: {e}"));
         setrlimit(resource, Rlimit { current, maximum }).map_err(failure)
     };
-    #[cfg(feature = "full")]
-    programs::internal::limit_memory_of_programs(memory.0);
+    support().limit_memory(memory.0);
     set(Resource::Core, 0)?;
     set(Resource::Data, memory.0.saturating_add(UNTOUCHED_MEMORY_ALLOWANCE))
+}
+
+/// Calls `serve` with the subject and the other arguments, if this process was started as a worker
+/// for `subcommand`.
+pub fn serve_if_started_as(
+    subcommand: &str,
+    serve: impl FnOnce(&str, &[String]) -> Result<(), Error>,
+) -> Option<Result<(), Error>> {
+    let args: Vec<String> = std::env::args_os().map(|a| a.to_string_lossy().into_owned()).collect();
+    let [name, command, subject, memory, rest @ ..] = args.as_slice() else { return None };
+    if name != super::WORKER_ARGV0 || command != subcommand {
+        return None;
+    }
+    let memory = memory.parse().map(Size).map_err(|_| bad_arguments_error(&args));
+    Some(memory.and_then(set_rlimits).and_then(|()| serve(subject, rest)))
 }

@@ -28,7 +28,7 @@ use crate::session::Session;
 /// `argv[0]` of every worker.
 pub(crate) const WORKER_ARGV0: &str = "worker";
 const MISSING_SERVE_CALL_MSG: &str =
-    "the program's `main` does not call `kernel::serve_if_worker` first";
+    "the program's `main` does not call `sweep::worker::serve_if_worker` first";
 /// How often the stop flag is checked while waiting for a response.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

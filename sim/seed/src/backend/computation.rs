@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use host::NoteKind;
-use host::internal::computation::ComputationService;
+use host::simulated::computation::ComputationService;
+use record::evidence::RunNote;
 
 use super::SimBackend;
 use crate::costs::Stop;
-use crate::evidence::RunNote;
 
 impl ComputationService for SimBackend {
     fn is_charged(&self) -> bool {

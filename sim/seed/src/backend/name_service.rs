@@ -2,8 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use host::internal::addresses::DnsFault;
-use host::internal::addresses::{NameService, Route, dynamic_address};
+use host::simulated::addresses::{DnsFault, NameService, Route, dynamic_address};
 
 use super::SimBackend;
 

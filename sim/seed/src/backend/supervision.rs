@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use host::internal::services::{Deployment, Supervision};
+use host::simulated::services::{Deployment, Supervision};
 use host::unit::nanos;
 
 use super::SimBackend;

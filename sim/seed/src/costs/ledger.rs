@@ -5,7 +5,7 @@
 //! first difference on. A replay never differs. A run without one of the faults differs after the time
 //! of that fault, and is identical before it, which is what shrinking needs.
 
-use host::invariant;
+use util::invariant;
 
 use super::{CostEntry, CostTrace, ENTRY_INTERVAL_MAX_NS};
 use crate::Time;

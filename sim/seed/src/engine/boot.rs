@@ -5,11 +5,11 @@
 
 use host::program::ReadinessEvent;
 use host::unit::{nanos, show_duration};
+use record::evidence::ViolationKind;
 
 use super::{Engine, LIVENESS_POLL_NS};
 use crate::Time;
 use crate::blocked::record_blocked_threads;
-use crate::evidence::ViolationKind;
 use crate::outcome::{FailureClass, Violation};
 
 /// Why the load phase cannot begin.

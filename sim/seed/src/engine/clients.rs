@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use host::Host;
+use record::event::KernelEvent;
 
 use super::Engine;
 use crate::backend::SimBackend;
-use crate::event::KernelEvent;
 use crate::workload::{Client, ClientFuture, WorkloadRun};
 use crate::world::ScheduledEvent;
 

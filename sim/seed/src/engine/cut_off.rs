@@ -3,11 +3,12 @@
 //! healed completely can hide a stuck member behind the others. Source: the liveness mode of
 //! TigerBeetle's simulator.
 
+use record::event::Phase;
+
 use super::{Engine, RunPhase};
 use crate::Time;
-use crate::event::Phase;
 use crate::fault::FaultControl;
-use crate::internal::{ProbeStage, ServiceEvent};
+use crate::service::{ProbeStage, ServiceEvent};
 
 impl Engine {
     /// Calls `act` for both directions of each link between the minority and the other nodes.

@@ -4,15 +4,15 @@
 //! A fault's random streams are keyed by its position in the scenario, so no other fault can shift
 //! them.
 
-use host::internal::services::IncompleteUpgrade;
+use hardware::files::SurvivorsByHost;
+use host::simulated::services::IncompleteUpgrade;
 use host::unit::show_millis;
+use record::event::KernelEvent;
 
 use super::placement::{current_leader, reported_leader};
 use super::{Engine, FaultPlanEntry, RunPhase};
 use crate::Time;
-use crate::event::KernelEvent;
 use crate::fault::FaultControl;
-use crate::model::files::SurvivorsByHost;
 use crate::plan::{FiredFault, PlannedFault, ROLLOUT_KIND, Selector, Timing};
 use crate::trigger::TriggerSource;
 use crate::world::{EngineEvent, NodeSet, World};

@@ -3,10 +3,11 @@
 //!
 //! Both end after a number of operations, because that is what they cost.
 
+use record::event::Phase;
+
 use super::{Engine, RunPhase};
 use crate::Time;
-use crate::event::Phase;
-use crate::internal::RenewedLoad;
+use crate::control::RenewedLoad;
 
 const POLL_NS: Time = 250_000_000;
 const SOAK_OPERATIONS_MAX: u64 = 1_000;

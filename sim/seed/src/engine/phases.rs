@@ -4,8 +4,11 @@
 //! The last three run only if a check requires data to survive the final fault. They run even after
 //! a liveness failure, because data loss is more serious and only the read-back can reveal it.
 
-use host::internal::services::RestartPolicy;
+use hardware::files::survivors_on;
+use host::simulated::services::RestartPolicy;
 use host::unit::nanos;
+use record::event::{KernelEvent, Phase};
+use record::evidence::ViolationKind;
 
 use super::{
     CONDITION_POLL_NS, Engine, FINAL_FAULT_DOWNTIME_NS, FaultPlanEntry, LIVENESS_POLL_NS, RunPhase,
@@ -14,12 +17,9 @@ use super::{
 use crate::Time;
 use crate::blocked::record_blocked_threads;
 use crate::check::{CheckView, FinalFault, LivenessStatus, PropertyKind};
-use crate::event::{KernelEvent, Phase};
-use crate::evidence::ViolationKind;
-use crate::internal::ProbeStage;
-use crate::model::files::survivors_on;
 use crate::outcome::{FailureClass, Violation};
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue};
+use crate::service::ProbeStage;
 use crate::world::{EngineEvent, PowerLossSpec};
 
 /// A branch discards `1 + number % BRANCH_RNG_DISCARDS_MAX` values from the executor's generators,

@@ -3,11 +3,12 @@
 //! The faults form a chain: each is armed when the previous one fires. Arming needs no event of its
 //! own, so the faults that fired replay the run exactly, like those of any other run.
 
+use record::site::SiteId;
+
 use super::Engine;
 use crate::Time;
 use crate::history::History;
 use crate::plan::FaultPhase;
-use crate::site::SiteId;
 use crate::world::{AwaitedVisit, EngineEvent, Visitor, World};
 
 /// When and where one fault of a plan fires. Nodes are named by their indices in the recorded run.

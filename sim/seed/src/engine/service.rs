@@ -3,12 +3,12 @@
 //! and decide when to give up. A check reports the result.
 
 use host::unit::nanos;
+use record::event::Phase;
 
 use super::{Engine, LIVENESS_POLL_NS, RunPhase};
 use crate::Time;
 use crate::blocked::describe_host;
-use crate::event::Phase;
-use crate::internal::{OpenRequest, ProbeStage, ServiceEvent};
+use crate::service::{OpenRequest, ProbeStage, ServiceEvent};
 
 /// A client whose request is this old at the end of the load may be blocked for good.
 const BLOCKED_MIN_NS: Time = 1_000_000_000;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use filesystem::SyncScope;
 use host::NoteKind;
 use host::backend::Ticket;
-use host::internal::services::StartCondition;
+use host::simulated::services::StartCondition;
 use host::unit::{nanos, show_duration};
+use record::evidence::ViolationKind;
 
 use super::boot::BootFailure;
 use super::{Engine, LIVENESS_POLL_NS, RunPhase};
 use crate::Time;
-use crate::evidence::ViolationKind;
 use crate::outcome::{FailureClass, Violation};
 use crate::world::World;
 

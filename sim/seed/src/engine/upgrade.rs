@@ -1,8 +1,9 @@
 //! Reports the upgrades that `docker compose up` would give up on, or never finish.
 
+use record::evidence::ViolationKind;
+
 use super::Engine;
 use crate::blocked::record_blocked_threads;
-use crate::evidence::ViolationKind;
 use crate::outcome::{FailureClass, Violation};
 
 impl Engine {

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle, Runtime};
-
-use host::model_bug;
+use util::model_bug;
 
 use super::madsim_net::MadsimNet;
 use crate::Time;

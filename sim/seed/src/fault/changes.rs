@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use host::internal::quote_in_setting;
 use host::settings::Setting;
+use util::shell::quote_in_setting;
 
 use super::control::FaultControl;
 

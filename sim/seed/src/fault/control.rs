@@ -1,10 +1,10 @@
 //! The handle through which a fault acts. The sibling modules add its methods for each resource.
 
+use hardware::files::Survivor;
 use host::Rng;
+use record::event::KernelEvent;
 
 use crate::Time;
-use crate::event::KernelEvent;
-use crate::model::files::Survivor;
 use crate::world::World;
 
 /// A fault's handle to the simulated world. Every action is attributed to the plan entry that

@@ -2,15 +2,15 @@
 //! entry, and ending a fault undoes only that entry's actions. The models are `model::disk`,
 //! `model::share` and the crate `filesystem`.
 
+use hardware::latent::{DamageCause, DamageKind};
+use hardware::tolerance::Budget;
 use host::unit::Size;
 
 use super::control::FaultControl;
-use crate::model::latent::{DamageCause, DamageKind};
-use crate::model::tolerance::Budget;
 use crate::world::MadsimApi;
 
-pub use crate::model::latent::DamageOnset;
 pub use crate::world::{AfterFailedFsync, IoEffect};
+pub use hardware::latent::DamageOnset;
 
 impl FaultControl<'_> {
     /// Stalls the host's disk device. If the device is shared, all of its hosts stall.
@@ -47,19 +47,16 @@ impl FaultControl<'_> {
     }
 
     /// Excuses an exit that follows a write which this fault's `fill_disk` has rejected.
-    #[doc(hidden)]
     pub fn excuse_exit_on_full_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).excuse_exit_on_full_disk(self.plan_entry_index);
     }
 
     /// Tells the checks that this fault's `fill_disk` ends with a restart of the node.
-    #[doc(hidden)]
     pub fn announce_restart_after_full_disk(&mut self, host: usize) {
         self.world.storage.disk_mut(host).announce_restart(self.plan_entry_index);
     }
 
     /// Lets writes to allocated blocks fail too under this fault's `fill_disk`.
-    #[doc(hidden)]
     pub fn require_space_for_all_writes(&mut self, host: usize) {
         self.world.storage.disk_mut(host).require_space_for_all_writes(self.plan_entry_index);
     }

@@ -3,11 +3,11 @@
 //! If several faults keep a host down or paused, it recovers when the last of them ends. Actions on
 //! clocks and cores are recorded under their plan entry and undone under the same entry.
 
+use hardware::files::survivors_on;
 use host::unit::Ratio;
 
 use super::control::FaultControl;
 use crate::Time;
-use crate::model::files::survivors_on;
 use crate::world::{CpuStealSpec, HoldRule, MadsimApi, PowerLossSpec, TornWriteParams};
 
 impl FaultControl<'_> {
@@ -44,7 +44,6 @@ impl FaultControl<'_> {
 
     /// Makes the host's programs compute for up to `longest_ns` before each syscall.
     /// [`Self::unstall_thread`] ends that.
-    #[doc(hidden)]
     pub fn slow_computation(&mut self, host: usize, longest_ns: Time) {
         self.begin_holds(host, HoldRule::Computation { longest_ns });
     }
@@ -151,7 +150,6 @@ impl FaultControl<'_> {
 
     /// Kills and starts the processes on the host's disk, if this fault has had any effect. That is none
     /// itself.
-    #[doc(hidden)]
     pub fn restart_if_affected(&mut self, host: usize) {
         if self.world.env.faults.effect_count(self.plan_entry_index) == 0 {
             return;

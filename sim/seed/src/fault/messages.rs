@@ -85,7 +85,6 @@ impl FaultControl<'_> {
 
     /// Holds the fraction `share` of the requests of `class` until the fault ends, and resets their
     /// connections.
-    #[doc(hidden)]
     pub fn hold_requests(&mut self, from: usize, to: usize, class: &str, share: Ratio) {
         let message_class_id = self.world.network.intern_message_class(class);
         let kind = MessageFaultKind::HoldRequest { message_class_id };

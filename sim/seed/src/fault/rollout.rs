@@ -1,11 +1,10 @@
 //! Fault actions that replace a host's program, and wait for the new one.
 
-use host::internal::services::{ContainerId, Deployment, IncompleteUpgrade};
+use host::simulated::services::{ContainerId, Deployment, IncompleteUpgrade};
+use record::evidence::NoteKind;
 
 use super::control::FaultControl;
-use crate::evidence::NoteKind;
 
-#[doc(hidden)]
 impl FaultControl<'_> {
     pub fn deployment(&self, host: usize) -> Deployment {
         self.world.supervisor.deployment(host)

@@ -3,11 +3,12 @@
 use std::any::TypeId;
 use std::collections::BTreeMap;
 
+use record::event::KernelEvent;
+use record::evidence::CheckEvidence;
+
 use super::History;
 use crate::check::{CheckView, Conclusion, EventFilter, PropertyKind};
-use crate::event::KernelEvent;
-use crate::evidence::CheckEvidence;
-use crate::internal::{ControlResult, ControlRun};
+use crate::control::{ControlResult, ControlRun};
 use crate::world::World;
 
 /// What each check of a control run reports, by name.

@@ -9,7 +9,6 @@ pub const IDLE_GAP_NS: Time = 250_000_000;
 
 /// The part of the load phase from the first operation on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LoadActivity {
     /// Its length.
     pub load_ns: Time,

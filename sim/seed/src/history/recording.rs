@@ -2,8 +2,7 @@
 
 use std::any::Any;
 
-use host::Event;
-use host::internal::LeaseChange;
+use host::{Event, LeaseChange};
 
 use crate::world::World;
 

@@ -1,11 +1,11 @@
-//! The [sites](crate::site) among a node's events: templates of printed lines, and names of events.
+//! The [sites](record::site) among a node's events: templates of printed lines, and names of events.
 
 use std::any::Any;
 
 use host::Event;
+use record::event::KernelEvent;
+use record::site::{SiteKind, push_log_template};
 
-use crate::event::KernelEvent;
-use crate::site::{SiteKind, push_log_template};
 use crate::world::{Env, Visit};
 
 #[cold]

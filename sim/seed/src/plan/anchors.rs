@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use config::doc::SettingsReader;
 use host::settings::Text;
 use host::unit::nanos;
+use record::site::SiteId;
 
 use super::names::is_node_name;
 use super::values::{format_duration_ns, quote_toml_string};
 use crate::Time;
-use crate::doc::SettingsReader;
 use crate::failure_cause::{FailureCause, FaultFamily};
-use crate::site::SiteId;
 
 const CAUSE_TABLE: &str = "anchors.cause";
 
@@ -25,7 +25,7 @@ const CAUSE_TABLE: &str = "anchors.cause";
 pub struct Anchors {
     /// By the index in `Plan::exact`. The failure does not need a fault without an anchor.
     pub by_fault: BTreeMap<usize, Anchor>,
-    /// The sites of the recording build, by their [stem](crate::site::site_stem). A site that is
+    /// The sites of the recording build, by their [stem](record::site::site_stem). A site that is
     /// not among them may have replaced one that is.
     pub known_sites: BTreeSet<SiteId>,
     /// The files that the failing run changed while it served. A build that lacks one may lack the situation.

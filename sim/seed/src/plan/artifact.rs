@@ -18,8 +18,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use config::doc::{Problem, RawValue, SettingsReader, TomlDoc};
+use hardware::files::{Survivor, SurvivorsByHost};
 use host::settings::{Setting, Text};
 use host::unit::{Size, nanos, parse_duration};
+use record::verdict::FailureClass;
 
 use super::anchors::{Anchor, Anchors};
 use super::expect::ExpectedOutcome;
@@ -27,10 +30,7 @@ use super::timing::{Timing, TimingRanges};
 use super::values::{format_duration_ns, quote_toml_string};
 use super::{EACH_OCCURRENCE, FiredFault, LatencyJitterMode, Plan, SkippedOps, is_host_name};
 use crate::branch::Branch;
-use crate::doc::{Problem, RawValue, SettingsReader, TomlDoc};
-use crate::model::files::{Survivor, SurvivorsByHost};
 use crate::registry::{Params, Registry};
-use crate::verdict::FailureClass;
 
 /// The latest format version.
 const PLAN_FORMAT_VERSION: u64 = 3;

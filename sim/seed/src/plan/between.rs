@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
+use config::doc::{EffectiveSetting, RawValue, SettingsReader};
 use host::settings::Setting;
 
 use super::names::is_host_name;
-use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
 
 /// Names that are resolved to hosts when the fault fires.
 const HOST_ROLE_KEYWORDS: [&str; 2] = ["leader", "follower"];
@@ -72,7 +72,7 @@ impl HostGroups {
             None => (nested.collect(), " "),
         };
         let origin = items.first()?.place.clone();
-        let text = |item: &crate::doc::LocatedValue| match &item.value {
+        let text = |item: &config::doc::LocatedValue| match &item.value {
             RawValue::One(text) => text.clone(),
             RawValue::Many(names) => names.join(separator),
         };

@@ -1,5 +1,7 @@
 //! The `[[fault]]` entries of a scenario, and the faults that a seed draws from them.
 
+use config::doc::SettingsReader;
+use hardware::draw::RandomStreams;
 use host::Rng;
 use host::settings::{Setting, SettingField, Settings, Text};
 use host::unit::{Ratio, nanos};
@@ -11,8 +13,6 @@ use super::selector::Selector;
 use super::swarm::{FaultDurationSpec, Swarm};
 use super::timing::{Timing, TimingRanges};
 use crate::Time;
-use crate::doc::SettingsReader;
-use crate::draw::RandomStreams;
 use crate::registry::{Params, Registry};
 use crate::spelling::unknown_name_hint;
 use crate::trigger::TriggerSource;
@@ -147,7 +147,7 @@ impl FaultSpec {
             .collect::<Result<Vec<_>, _>>()
             .map_err(|why| reader.add_problem(&format!("{section}.on"), why));
         let scope: FaultScope =
-            host::internal::read_if_present(reader, &section, "", FaultScope::fields());
+            config::doc::read_if_present(reader, &section, "", FaultScope::fields());
         let times = parse_count_range(&head.times.0, 1, 1000)
             .map_err(|why| reader.add_problem(&format!("{section}.times"), why));
         let duration = FaultDurationSpec::parse(&head.lasts.0, swarm)

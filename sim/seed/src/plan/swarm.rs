@@ -13,13 +13,13 @@
 //!
 //! Source: Groce and others, "Swarm Testing", ISSTA 2012.
 
+use hardware::draw::RandomStreams;
 use host::Rng;
 use host::settings::suggest_spelling;
 use host::unit::{DurationRange, Ratio, nanos, parse_duration_range};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
-use crate::draw::RandomStreams;
 
 /// The keyword for a duration sampled near a timeout.
 const AROUND_TIMEOUT_KEYWORD: &str = "around";

@@ -4,6 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use config::doc::{EffectiveSetting, SettingsReader};
 use host::Rng;
 use host::settings::Setting;
 use host::unit::{DurationRange, nanos, parse_duration_range, show_millis};
@@ -11,7 +12,6 @@ use host::unit::{DurationRange, nanos, parse_duration_range, show_millis};
 use super::names::{is_host_name, parse_count_range};
 use crate::Time;
 use crate::condition::MetricCondition;
-use crate::doc::{EffectiveSetting, SettingsReader};
 use crate::registry::Registry;
 use crate::trigger::{SOURCE_KEYS, TriggerSource};
 use crate::world::EACH_OCCURRENCE;

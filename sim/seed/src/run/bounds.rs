@@ -1,10 +1,11 @@
 //! Compares the metrics of a finished run with the scenario's `check.bounds`.
 
+use record::evidence::{CheckEvidence, ViolationKind};
+
 use super::metrics::format_metric;
 use crate::Time;
 use crate::check::Measure;
 use crate::condition::parse_quantity;
-use crate::evidence::{CheckEvidence, ViolationKind};
 use crate::history::History;
 use crate::outcome::Violation;
 use crate::registry::Registry;

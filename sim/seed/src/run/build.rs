@@ -1,15 +1,17 @@
 //! Builds the initial world of a run. Not modelled: hosts whose hardware differs.
 
+use hardware::draw::RandomStreams;
+use performance::critical_path::start_tracing;
+
 use super::options::Options;
-use crate::critical_path::start_tracing;
-use crate::draw::RandomStreams;
 use crate::engine::EngineConfig;
 use crate::history::Trace;
 use crate::plan::LatencyJitterMode;
 use crate::scenario::Scenario;
 use crate::trigger::TriggerSource;
-use crate::world::{Computation, HostNames, Supervisor};
-use crate::world::{Env, Faults, LeaderGuess, OptionalObserver, SiteLog, World};
+use crate::world::{
+    Computation, Env, Faults, HostNames, LeaderGuess, OptionalObserver, SiteLog, Supervisor, World,
+};
 
 pub(super) fn build_world(
     scenario: &Scenario,

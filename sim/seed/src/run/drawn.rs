@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use hardware::draw::RandomStreams;
 use host::unit::{Ratio, show_duration};
 
 use super::setup::{final_fault_of, health_check_of, sample_cut_off_nodes, soak_ns};
 use crate::check::FinalFault;
-use crate::draw::RandomStreams;
 use crate::registry::Registry;
 use crate::scenario::Scenario;
 

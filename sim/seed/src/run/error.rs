@@ -4,7 +4,6 @@ use std::{fmt, io};
 
 /// Why a run has no outcome.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum RunError {
     /// The scenario, the plan or the options are invalid, or the node uses an unsupported API.
     InvalidInput(String),

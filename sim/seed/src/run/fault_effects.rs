@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use record::evidence::{NoteKind, RunNote};
+
 use crate::engine::{EngineReport, FaultPlanEntry};
-use crate::evidence::{NoteKind, RunNote};
 use crate::history::History;
 use crate::outcome::{FaultTally, IneffectiveFault, NoEffectReason};
 use crate::plan::{FiredFault, Timing};

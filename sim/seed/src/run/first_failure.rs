@@ -1,8 +1,9 @@
 //! Finds what went wrong before the violation that decides the verdict. Lost data outranks an outage and
 //! a crash loop, but is often only their consequence, so reports begin with them.
 
+use record::evidence::{CheckEvidence, FirstFailure};
+
 use crate::Time;
-use crate::evidence::{CheckEvidence, FirstFailure};
 use crate::history::History;
 use crate::outcome::Violation;
 use crate::world::World;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use hardware::draw::RandomStreams;
 use host::unit::nanos;
 
 use super::options::Options;
 use crate::Time;
 use crate::check::FinalFault;
-use crate::draw::RandomStreams;
 use crate::engine::{EngineConfig, FaultPlanEntry};
 use crate::history::ActiveCheck;
 use crate::observe::RunObservers;

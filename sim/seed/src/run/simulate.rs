@@ -13,9 +13,11 @@ use std::panic::resume_unwind;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 
+use hardware::draw::RandomStreams;
 use host::backend::Attachment;
-use host::internal::invariants::SelfCheck;
 use madsim::runtime::Runtime;
+use record::evidence::{NoteKind, TestMistake, TestMistakeKind};
+use util::invariants::SelfCheck;
 
 use super::options::{Hooks, Options};
 use super::resumable::ResumableObserver;
@@ -24,12 +26,10 @@ use super::verdict::{self, FinishedRun};
 use super::{build, exit_guard, fault_effects, isolated, tokio_rng};
 use crate::cancellation::Cancellation;
 use crate::check::FinalFault;
+use crate::control::ControlRun;
 use crate::costs::VerdictCosts;
-use crate::draw::RandomStreams;
 use crate::engine::{Engine, EngineConfig};
-use crate::evidence::{NoteKind, TestMistake, TestMistakeKind};
 use crate::history::{ActiveCheck, ControlResults, History, Trace};
-use crate::internal::ControlRun;
 use crate::isolation::{IsolationRequest, Isolator};
 use crate::observe::RunObservers;
 use crate::outcome::{Outcome, Verdict};

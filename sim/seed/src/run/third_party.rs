@@ -1,6 +1,7 @@
 //! Points out a failure that is inside software which the user only depends on.
 
-use crate::evidence::{CheckEvidence, NoteKind, RunNote};
+use record::evidence::{CheckEvidence, NoteKind, RunNote};
+
 use crate::outcome::Violation;
 use crate::world::World;
 

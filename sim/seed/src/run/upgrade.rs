@@ -1,9 +1,9 @@
 //! What a verdict says about an upgrade that has not reached all hosts.
 
-use host::internal::services::IncompleteUpgrade;
+use host::simulated::services::IncompleteUpgrade;
+use record::evidence::{NoteKind, RunNote};
 
 use crate::Time;
-use crate::evidence::{NoteKind, RunNote};
 use crate::plan::{FaultSpec, ROLLOUT_KIND};
 use crate::scenario::Scenario;
 use crate::world::World;

@@ -4,8 +4,11 @@
 
 use std::sync::Arc;
 
+use hardware::profile::fitted_range::Extrapolation;
 use host::Wall;
-use host::internal::certificates::{certificate_hint, rejects_certificate};
+use performance::critical_path::stop_tracing;
+use record::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
+use util::certificates::{certificate_hint, rejects_certificate};
 
 use super::bounds::{Measured, check_bounds};
 use super::fault_effects::{self, MISSED_CLOCK_FAULT};
@@ -13,14 +16,11 @@ use super::metrics::{format_metric, poll_overhead_ppm};
 use super::options::Options;
 use super::{first_failure, third_party, upgrade};
 use crate::check::{CheckView, Measure, MetricUnit, PhaseTimes, PropertyKind};
-use crate::critical_path::stop_tracing;
+use crate::control::ControlRun;
 use crate::engine::{EngineReport, FaultPlanEntry};
-use crate::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
 use crate::history::{ControlResults, History};
-use crate::internal::ControlRun;
 use crate::outcome::{FailureClass, Outcome, SymptomResult, Verdict};
 use crate::plan::{Plan, Selector};
-use crate::profile::fitted_range::Extrapolation;
 use crate::registry::Registry;
 use crate::scenario::{Scenario, Symptom};
 use crate::spelling::did_you_mean;

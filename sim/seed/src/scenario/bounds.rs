@@ -1,8 +1,9 @@
 //! `check.bounds`: limits on metrics, which fail a run that exceeds them.
 
+use config::doc::SettingsReader;
+
 use super::Compare;
 use crate::condition::validate_quantity;
-use crate::doc::SettingsReader;
 
 pub(crate) const BOUNDS_KEY: &str = "check.bounds";
 

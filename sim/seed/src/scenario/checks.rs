@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use config::doc::{EffectiveSetting, SettingsReader};
 use host::settings::Setting;
 use host::unit::{parse_duration, show_duration};
 
@@ -15,7 +16,6 @@ use super::bounds::{Bound, read_bounds};
 use super::tables::FinalFaultSetting;
 use super::{CheckTable, TopLevelKeys};
 use crate::check::{CheckSettings, FinalFault, SteadyPeriod};
-use crate::doc::{EffectiveSetting, SettingsReader};
 use crate::registry::{PropertyKind, Registry, unknown_name_error};
 
 /// A check as it is listed in a scenario.

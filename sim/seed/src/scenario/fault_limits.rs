@@ -4,11 +4,11 @@
 //! check never reports an unavoidable data loss. Limits on a single fault are in its `[[fault]]`
 //! entry.
 
+use config::doc::SettingsReader;
+use hardware::tolerance::CorruptionBudgets;
 use host::settings::Text;
 use host::unit::{Ratio, parse_duration_range};
 
-use crate::doc::SettingsReader;
-use crate::model::tolerance::CorruptionBudgets;
 use crate::plan::Swarm;
 use crate::registry::did_you_mean;
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use config::doc::SettingsReader;
 use host::settings::Setting;
 
 use super::Cluster;
-use crate::doc::SettingsReader;
 use crate::fault::NodeSettingOverrides;
 use crate::fault::properties::Facility;
 use crate::plan::{FaultSpec, Selector, Swarm, Timing, client_index};

@@ -2,9 +2,8 @@
 //! documentation and does not affect a run. The symptoms that the simulation must show are in
 //! `[shows]`, which sweeps verify. The source URL is never fetched.
 
+use config::doc::SettingsReader;
 use host::settings::Text;
-
-use crate::doc::SettingsReader;
 
 host::settings! {
     /// A summary of a public incident report.

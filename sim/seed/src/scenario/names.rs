@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use host::internal::services::ServiceSpec;
+use config::doc::{EffectiveSetting, RawValue, SettingsReader, TomlDoc};
+use hardware::draw::RandomStreams;
 use host::program::ScenarioNames;
 use host::settings::SettingField;
+use host::simulated::services::ServiceSpec;
 
-use crate::doc::{EffectiveSetting, RawValue, SettingsReader, TomlDoc};
-use crate::draw::RandomStreams;
 use crate::plan::is_node_name;
 use crate::readiness::ReadinessCondition;
 use crate::registry::{BootFn, Definition, Params};

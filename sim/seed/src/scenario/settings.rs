@@ -1,12 +1,11 @@
 //! A node's settings in `[cluster.config]`, and the lists in `[cluster.draw]` from which a seed picks.
 
+use config::doc::{EffectiveSetting, RawValue, SettingsReader, is_set_by_flag};
 use filesystem::PersistenceModel;
-use host::internal::is_set_by_flag;
+use hardware::draw::RandomStreams;
 use host::settings::{SettingField, Settings};
 
 use super::names::{Choices, pick_value};
-use crate::doc::{EffectiveSetting, RawValue, SettingsReader};
-use crate::draw::RandomStreams;
 use crate::registry::{BootFn, Definition, Params};
 
 host::settings! {
@@ -34,7 +33,7 @@ impl CommonNodeSettings {
         let mut fields = OptionalNodeKeys::fields();
         fields.retain(|field| own_fields.iter().all(|own| own.name != field.name));
         CommonNodeSettings {
-            fixed: host::internal::read_if_present(r, NODE_TABLE, "", fields.clone()),
+            fixed: config::doc::read_if_present(r, NODE_TABLE, "", fields.clone()),
             choices: read_choices(r, &fields, |name, value| {
                 OptionalNodeKeys::default().set(name, value)
             }),

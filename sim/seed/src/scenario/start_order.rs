@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::internal::services::ServiceSpec;
+use config::doc::SettingsReader;
+use host::simulated::services::ServiceSpec;
 
-use crate::doc::SettingsReader;
 use crate::registry::unknown_name_error;
 
 pub(super) fn validate(

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use config::doc::SettingsReader;
+use hardware::profile::OptionalConstants;
 use host::LinePattern;
 use host::settings::{SettingField, Settings, Text};
 use host::unit::{Ratio, Size};
@@ -11,8 +13,6 @@ use super::bounds::BOUNDS_KEY;
 use super::date::StartDate;
 use super::settings::OptionalNodeKeys;
 use crate::aim::Aim;
-use crate::doc::SettingsReader;
-use crate::profile::OptionalConstants;
 
 host::settings! {
     /// The fault injected into all nodes simultaneously before clients read their data back.

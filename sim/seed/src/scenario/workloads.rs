@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use config::doc::SettingsReader;
 use host::settings::{Setting, suggest_spelling};
 
-use crate::doc::SettingsReader;
 use crate::plan::is_node_name;
 use crate::registry::{Params, Registry};
 use crate::workload::{NodeHostSetting, SetupPhaseWorkload, Workload};

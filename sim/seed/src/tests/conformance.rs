@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use host::conformance::{BoxFuture, CASES, ConformanceCase, ConformanceEnv, PartitionableLink};
+use conformance::{BoxFuture, CASES, ConformanceCase, ConformanceEnv, PartitionableLink};
 use host::{Addr, Host};
 
 use super::{idle_scenario_text, reboot, registry_with_node, run_scenario_text, with_world};

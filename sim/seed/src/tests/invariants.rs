@@ -4,8 +4,8 @@
 use std::io::Result;
 use std::time::Duration;
 
-use host::internal::invariants::SelfCheck;
 use host::{Addr, DeliveryMode, Host, IoClass, OpenMode};
+use util::invariants::SelfCheck;
 
 use super::{
     idle_scenario_text, parse_scenario, registry_with_node, run_and_collect_reports, with_world,
@@ -119,14 +119,15 @@ fn a_model_bug_is_reported_even_if_the_node_fails_first() {
         .apply(|| {
             run_seed(&scenario, registry, &Options::seed(1), Hooks::default()).map(|it| it.verdict)
         })
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("but the cache counts"), "{error}");
 }
 
 #[test]
 fn a_node_cannot_hide_a_violation() {
     let node = |host: Host, _| async move {
-        let _ = std::panic::catch_unwind(|| host::invariant!(false, "the model is wrong"));
+        let _ = std::panic::catch_unwind(|| util::invariant!(false, "the model is wrong"));
         sleep_ms(&host, 10_000).await;
         Ok(())
     };
@@ -134,7 +135,8 @@ fn a_node_cannot_hide_a_violation() {
     let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
     let error = run_seed(&scenario, registry, &Options::seed(1), Hooks::default())
         .map(|it| it.verdict)
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("the model is wrong") && error.contains("a bug in Wavetank"), "{error}");
 }
 
@@ -167,6 +169,7 @@ fn a_panic_in_the_disk_model_is_not_the_nodes() {
     let scenario = parse_scenario(registry, &idle_scenario_text("1s", 1));
     let error = run_seed(&scenario, registry, &Options::seed(1), Hooks::default())
         .map(|it| it.verdict)
-        .unwrap_err();
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("a bug in Wavetank"), "{error}");
 }

@@ -11,11 +11,11 @@ use madsim::fs::{self, File};
 use madsim::net::{Endpoint, TcpListener, TcpStream, UdpSocket};
 use madsim::task::spawn;
 use madsim::time::{sleep, timeout};
+use record::evidence::NoteKind;
 use tokio_real::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{NodeReports, idle_scenario_text, parse_scenario, registry_with_node, with_world};
 use crate::Time;
-use crate::evidence::NoteKind;
 use crate::fault::{Fault, FaultControl};
 use crate::observe::{ObservedActivity, Observer, RunObservers};
 use crate::outcome::{Outcome, Verdict};

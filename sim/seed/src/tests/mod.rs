@@ -20,9 +20,9 @@ mod volumes;
 
 use std::sync::{Arc, Mutex};
 
+use config::doc::TomlDoc;
 use host::{Host, Members};
 
-use crate::doc::TomlDoc;
 use crate::outcome::Outcome;
 use crate::registry::{NoParams, Registry, define_node, define_workload};
 use crate::run::{Hooks, Options, leak, run_seed};
@@ -51,7 +51,7 @@ impl WorkloadRun for IdleWorkload {
     fn load(self: Arc<Self>, client: Client) -> ClientFuture {
         Box::pin(async move {
             client.record_invocation(0, "nothing", "k", 0);
-            client.record_return(0, crate::event::OpOutcome::Ok, 1, 0);
+            client.record_return(0, record::event::OpOutcome::Ok, 1, 0);
             if !self.finishes {
                 std::future::pending::<()>().await;
             }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use host::Event;
 use host::unit::Ratio;
+use record::event::KernelEvent;
 
 use super::{idle_scenario_text, parse_scenario, registry_with_node};
-use crate::event::KernelEvent;
 use crate::fault::{Fault, FaultControl};
 use crate::outcome::{FailureClass, NoEffectReason};
 use crate::plan::Plan;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use hardware::draw::RandomStreams;
+
 use super::{idle_scenario_text, parse_scenario, registry_with_node};
-use crate::draw::RandomStreams;
 use crate::scenario::Scenario;
 
 fn scenario() -> Arc<Scenario> {

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use host::{IoClass as Traffic, OpenMode, Work};
+use record::event::{KernelEvent, Phase};
 
 use super::{parse_scenario, registry_with_node, run_scenario_text};
 use crate::check::{
     Check, CheckView, Conclusion, EventFilter, Finding, LivenessStatus, ObservedEvent,
 };
-use crate::event::{KernelEvent, Phase};
 use crate::history::Trace;
 use crate::outcome::{FailureClass, Verdict};
 use crate::registry::{CheckDefinition, MakeCheck, PropertyKind, Registry};

@@ -19,7 +19,6 @@ impl Client {
     }
 
     /// Waits between two operations of the load phase: for `pause`, or longer in an outage.
-    #[doc(hidden)]
     pub async fn think(&self, pause: Duration) {
         self.host.clock().sleep(pause).await;
         self.rest(pause).await;
@@ -36,7 +35,6 @@ impl Client {
     }
 
     /// Runs a command that keeps its own pace. In an outage, it is suspended for most of the time.
-    #[doc(hidden)]
     pub async fn throttle<T>(&self, command: impl Future<Output = T>) -> T {
         let mut command = pin!(command);
         loop {

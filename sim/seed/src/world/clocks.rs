@@ -10,19 +10,19 @@
 use std::cell::Cell;
 use std::ops::{Index, IndexMut};
 
+use hardware::clock::HostClock;
+use hardware::draw::JitterStream;
+use hardware::overlaps::ActiveFaultValues;
 use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Mono, Wall};
-use host::{invariant, model_bug};
+use util::{invariant, model_bug};
 
 use super::env::Env;
 use super::observation::with_timer_cause;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::draw::JitterStream;
-use crate::model::clock::HostClock;
-use crate::model::overlaps::ActiveFaultValues;
 
 /// The clocks of all hosts, by index.
 #[derive(Default)]

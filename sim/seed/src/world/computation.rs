@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use host::NoteKind;
-use host::internal::computation::LONG_COMPUTATION;
+use host::simulated::computation::LONG_COMPUTATION;
+use record::evidence::RunNote;
 
 use super::env::Env;
 use crate::costs::{CostLedger, CostTrace, Stop};
-use crate::evidence::RunNote;
 
 /// Machines differ by less than this factor, so a larger one suggests that the program has changed.
 const STORED_COST_FACTOR_MAX: u32 = 5;
@@ -30,7 +30,7 @@ impl Computation {
         self.ledger.is_some()
     }
 
-    /// See [`host::internal::computation::ComputationService::cost_of_stop`].
+    /// See [`host::simulated::computation::ComputationService::cost_of_stop`].
     pub fn cost_of_stop(
         &mut self,
         env: &mut Env,

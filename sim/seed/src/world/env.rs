@@ -3,10 +3,17 @@
 use std::collections::BTreeMap;
 
 use filesystem::PersistenceModel;
+use hardware::draw::RandomStreams;
+use hardware::profile::Profile;
 use host::backend::Attachment;
-use host::internal::{Refusal, ThreadInspector};
 use host::program::ScenarioNames;
+use host::simulated::{Refusal, ThreadInspector};
 use host::{DigestInputBuffer, NoteKind};
+use performance::critical_path::Tracer;
+use performance::series::SeriesRecorder;
+use record::digest::Digest;
+use record::event::KernelEvent;
+use record::evidence::RunNote;
 
 use super::faults::{DiskEvent, Faults};
 use super::hosts::Hosts;
@@ -19,15 +26,8 @@ use super::stats::RunStats;
 use super::status::RunStopState;
 use crate::Time;
 use crate::cancellation::CancelFlag;
-use crate::critical_path::Tracer;
-use crate::digest::Digest;
-use crate::draw::RandomStreams;
-use crate::event::KernelEvent;
-use crate::evidence::RunNote;
 use crate::isolation::Isolator;
 use crate::observe::{Actor, ObservedActivity};
-use crate::profile::Profile;
-use crate::series::SeriesRecorder;
 
 /// The most notes of one kind that a run keeps.
 const NOTES_PER_KIND_MAX: usize = 100;

@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut, Range};
 
+use hardware::overlaps::ActiveFaultValues;
 use host::backend::{OpOutput, RetainedState, Ticket};
 use host::{Addr, Member, Members};
 
 use super::error_grace::ErrorGrace;
 use super::scheduler::{Scheduler, WaitReason};
 use crate::Time;
-use crate::model::overlaps::ActiveFaultValues;
 
 /// The identity of the first client. Nodes have lower identities.
 const FIRST_CLIENT_RNG_KEY: u64 = 1 << 20;
@@ -177,7 +177,7 @@ pub(crate) struct Host {
     /// The node settings that faults have overridden.
     setting_overrides: BTreeMap<String, String>,
     /// The work of all its boots.
-    pub activity: crate::internal::NodeActivity,
+    pub activity: crate::service::NodeActivity,
 }
 
 impl Host {

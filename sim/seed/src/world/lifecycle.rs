@@ -8,21 +8,20 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use hardware::files::Survivor;
+use hardware::memory::AllocError;
 use host::Rng;
 use host::backend::MemoryOp;
-use host::internal::services::SHARED_VOLUMES_DIRECTORY;
+use host::simulated::services::SHARED_VOLUMES_DIRECTORY;
 use host::unit::nanos;
+use record::event::KernelEvent;
+use record::evidence::{NoteKind, RunNote};
 
-use super::World;
 use super::scheduled_event::EngineEvent;
 use super::status::NodeFailure;
 use super::supervisor::ExitAction;
-use super::{DiskImage, MadsimApi, PowerLossSpec};
+use super::{DiskImage, MadsimApi, PowerLossSpec, World};
 use crate::Time;
-use crate::event::KernelEvent;
-use crate::evidence::{NoteKind, RunNote};
-use crate::model::files::Survivor;
-use crate::model::memory::AllocError;
 
 /// How long a supervisor waits before it restarts a node that failed.
 const RESTART_DELAY_NS: Time = 100_000_000;

@@ -10,7 +10,9 @@
 //! immediately.
 
 use bytes::Bytes;
+use hardware::memory::{AllocError, Collection, Heap, MemoryParams};
 use host::backend::{MemoryOp, OpOutput, Ticket};
+use record::event::KernelEvent;
 
 use super::cpus::Cpus;
 use super::dedup::BufferInterner;
@@ -18,8 +20,6 @@ use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::event::KernelEvent;
-use crate::model::memory::{AllocError, Collection, Heap, MemoryParams};
 
 /// A collection in progress.
 struct GcPause {

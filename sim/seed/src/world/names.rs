@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use host::internal::addresses::DnsFault;
-use host::internal::addresses::{
-    ADDRESSES_PER_HOST, Attachment, Route, dynamic_address, owner_of_dynamic_address,
+use host::simulated::addresses::{
+    ADDRESSES_PER_HOST, Attachment, DnsFault, Route, dynamic_address, owner_of_dynamic_address,
 };
-use host::internal::services::{ContainerId, ServiceSpec};
+use host::simulated::services::{ContainerId, ServiceSpec};
 
 use super::env::Env;
 

@@ -14,10 +14,10 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use host::IoClass;
 use host::backend::{BoxFuture, Op, OpOutput, Ticket};
-use host::internal::causes::{self, Strand};
+use host::simulated::causes::{self, Strand};
+use performance::critical_path::{MessageId, with_tracer};
 
 use crate::Time;
-use crate::critical_path::{MessageId, with_tracer};
 use crate::observe::{Actor, BusyReason, DeliveryStep, ObservedActivity, Observer, TaskCause};
 
 const LOST_UNREAD: DeliveryStep = DeliveryStep::Lost("it arrived and was never read");

@@ -1,7 +1,7 @@
 //! Kernel events that wait to be added to the history. The engine adds them in its next step,
 //! because checks read the world and must not see it in the middle of a change.
 
-use crate::event::KernelEvent;
+use record::event::KernelEvent;
 
 /// Events with their hosts, in order.
 #[derive(Default)]

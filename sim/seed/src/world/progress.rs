@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use record::event::PhaseTimes;
+use record::evidence::RunNote;
+
 use crate::Time;
-use crate::event::PhaseTimes;
-use crate::evidence::RunNote;
 
 /// The phases that have passed, and the state of the clients.
 #[derive(Default)]
 pub(crate) struct RunStatus {
-    pub incomplete_upgrade: Option<host::internal::services::IncompleteUpgrade>,
+    pub incomplete_upgrade: Option<host::simulated::services::IncompleteUpgrade>,
     /// What makes the verdict less certain.
     pub warnings: Vec<RunNote>,
     /// The hosts that an upgrade has stopped short of, and since when.

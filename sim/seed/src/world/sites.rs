@@ -1,14 +1,15 @@
-//! Counts the visits of [sites](crate::site) in the load phase, and the visits that aimed faults wait
+//! Counts the visits of [sites](record::site) in the load phase, and the visits that aimed faults wait
 //! for. It affects a run only by firing those faults, so it is not part of the digest.
 
 use std::collections::BTreeMap;
 
-use host::{Chunks, invariant};
+use host::Chunks;
+use record::site::{BootStage, ReachedSite, SiteId, SiteKind};
+use util::invariant;
 
 use super::World;
 use super::faults::{Countdown, NodeSet};
 use crate::Time;
-use crate::site::{BootStage, ReachedSite, SiteId, SiteKind};
 
 /// The most sites of one kind in a run. Names with random words would otherwise have no bound.
 const SITES_PER_KIND_MAX: usize = 128;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use hardware::profile::fitted_range::JobSizes;
 use host::Work;
 
 use crate::Time;
-use crate::profile::fitted_range::JobSizes;
 
 /// Totals over all hosts.
 #[derive(Clone, Copy, Default)]

@@ -1,11 +1,10 @@
 //! Reasons to end a run early. Any component can set one, and the engine acts on it in its next
 //! step.
 
-use host::internal::ProgramExit;
-
-use crate::death::{Death, DeathCause};
-use crate::evidence::ViolationKind;
-use crate::internal::PROGRAM_EXIT_KIND;
+use host::program::ProgramExit;
+use record::death::{Death, DeathCause};
+use record::evidence::ViolationKind;
+use record::violation_kind::PROGRAM_EXIT_KIND;
 
 /// A panic, or an error that a node's main function returned.
 #[derive(Clone, Debug, Default)]

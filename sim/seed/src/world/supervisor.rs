@@ -1,15 +1,15 @@
 //! Restart policies: whether a program starts again after an exit, and whether it is in a crash loop.
 
 use host::NoteKind;
-use host::internal::services::{Deployment, RestartPolicy, ServiceSpec, StartCondition};
+use host::simulated::services::{Deployment, RestartPolicy, ServiceSpec, StartCondition};
+use record::death::{Death, DeathCause};
+use record::evidence::ViolationKind;
+use record::violation_kind::PROGRAM_EXIT_KIND;
 
 use super::env::Env;
 use super::failure_streak::FailureStreak;
 use super::status::NodeFailure;
 use crate::Time;
-use crate::death::{Death, DeathCause};
-use crate::evidence::ViolationKind;
-use crate::internal::PROGRAM_EXIT_KIND;
 
 /// The delay of the first restart. As in Docker, it doubles with each further one.
 const BACKOFF_MIN_NS: Time = 100_000_000;

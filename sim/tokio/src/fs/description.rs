@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use filesystem::{ErrorCursor, FileType, Inode, InodeNumber, SyncScope};
 use host::Mutex;
-use host::internal::Usage;
+use host::simulated::Usage;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 

@@ -18,7 +18,7 @@ pub(super) fn is_thread_of_run() -> bool {
 }
 
 pub(super) fn is_simulated() -> bool {
-    is_thread_of_run() && seed::internal::is_node_code_running()
+    is_thread_of_run() && seed::panics::is_node_code_running()
 }
 
 /// The process whose code is running. Unlike [`Machine::current`], this never panics.

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use host::NoteKind;
 use madsim::time::TimeHandle;
-use seed::internal::{StdClock, is_madsim_task_running, true_realtime};
+use seed::panics::is_madsim_task_running;
+use seed::std_clocks::{StdClock, true_realtime};
 
 use super::caller::{caller, is_simulated};
 use crate::machine::Machine;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::io::Write;
 
-use host::internal::certificates::rejects_certificate;
+use util::certificates::rejects_certificate;
 
 use super::caller::caller;
 use crate::machine::Machine;

@@ -71,7 +71,7 @@ pub(crate) fn prepare_process(load_address: usize) {
         libc::mprotect(stack, GUARD_BYTES, libc::PROT_NONE);
     }
     UUID_CONTEXTS.get_or_init(|| contexts);
-    seed::internal::wrap_executors(take_turn);
+    seed::run::simulate::wrap_executors(take_turn);
 }
 
 /// Lets the other tests continue after a run has hung. Their seeds may then not replay.

@@ -13,7 +13,7 @@ use filesystem::{
 };
 use host::Host;
 use rustix::io::Errno;
-use seed::internal::{StdClock, StdClocks};
+use seed::std_clocks::{StdClock, StdClocks};
 
 pub(crate) const WORKING_DIRECTORY: &str = "/data";
 /// The directories of a new disk.

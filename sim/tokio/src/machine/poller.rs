@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use host::Mutex;
-use seed::internal::{StdClocks, is_woken_by_madsim};
+use seed::panics::is_woken_by_madsim;
+use seed::std_clocks::StdClocks;
 
 pub(crate) struct Poller {
     clocks: StdClocks,

@@ -32,7 +32,7 @@ pub(crate) fn report(problem: &str, remedy: Option<&str>) {
     let remedy = remedy.map_or(String::new(), |remedy| format!("{remedy}, or "));
     let message = format!("{host}: {problem}; {remedy}{USE_PROCESSES}");
     watchdog::record_escape(&message);
-    seed::internal::report_escape(message);
+    seed::escape::report_escape(message);
 }
 
 /// Reports that the code that is running has given a job to tokio's blocking pool. Only its stack shows

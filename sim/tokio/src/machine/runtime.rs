@@ -11,12 +11,13 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use host::backend::OpFuture;
-use host::internal::causes::{self, TimerUse};
+use host::simulated::causes::{self, TimerUse};
 use host::{Alarm, Mono, NoteKind};
 use send_wrapper::SendWrapper;
 use tokio::runtime::Builder;

@@ -2,13 +2,14 @@
 
 use std::cell::OnceCell;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
 use harness::mode::USE_PROCESSES;
 use harness::names::HostNames;
 use host::Mutex;
-use seed::internal::MadsimHeartbeat;
+use seed::heartbeat::MadsimHeartbeat;
 
 /// The seconds of real time for which code may run without yielding.
 const HANG_SECONDS: u32 = 30;

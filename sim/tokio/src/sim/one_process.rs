@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use std::io::{self, Write};
 use std::panic::Location;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Once};
 use std::task::{Context, Poll, Wake, Waker};
@@ -20,7 +21,7 @@ use harness::mode::{
 use harness::names::{HostNames, ip_of};
 use harness::server::ServerBoot;
 use host::{Host, Members};
-use seed::internal::Facility;
+use seed::fault::properties::Facility;
 use seed::registry::{BootFn, Definition, Registry, define_node};
 use testkit::protocol::{Assignment, Link, Reply, Request, TestResult};
 use testkit::spec::Spec;
@@ -28,7 +29,8 @@ use testkit::spec::Spec;
 use super::closures::Closures;
 use super::executable;
 use super::invocation::{self, FAILURE_HEADLINE};
-use crate::libc_hooks::{self, thread::spawn_uncaptured};
+use crate::libc_hooks;
+use crate::libc_hooks::thread::spawn_uncaptured;
 use crate::machine::runtime::run_main;
 use crate::machine::{Environment, Machine, libraries};
 
@@ -226,7 +228,7 @@ async fn without_panic_hook<F: Future>(main: F, boot: Arc<ServerBoot>) -> F::Out
     poll_fn(|cx| {
         let poll = main.as_mut().poll(cx);
         if is_starting {
-            seed::internal::restore_panic_hook();
+            seed::panics::restore_panic_hook();
             is_starting = boot.port_count() == 0;
         }
         poll
@@ -292,7 +294,7 @@ impl ClientProcess for Client {
 
     fn contact(&self) -> Contact {
         // The simulator does not see who talks on madsim's network.
-        let is_unseen = seed::internal::is_madsim_net_used();
+        let is_unseen = seed::run_queries::is_madsim_net_used();
         if is_unseen { Contact::Reached } else { *self.machine.contact.lock() }
     }
 }

@@ -11,7 +11,7 @@ use crate::systems::TunableSystem;
 #[derive(Clone, Debug)]
 pub struct CompareConfig {
     /// A directory for the members' logs. The default is under
-    /// [`Session::state_dir`](kernel::session::Session::state_dir).
+    /// [`Session::state_dir`](runner::session::Session::state_dir).
     pub log_dir: Option<PathBuf>,
     /// The profile to predict from. If `None`, the host is measured.
     pub profile: Option<String>,

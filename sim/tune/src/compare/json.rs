@@ -48,7 +48,7 @@ struct CpuPerWriteJson {
 impl CompareResult {
     /// Formats the result as one line of JSON.
     pub fn to_json(&self) -> String {
-        kernel::json::to_json_line(&CompareJson {
+        runner::json::to_json_line(&CompareJson {
             links: self.network_mode.name(),
             missed: self.out_of_tolerance_count(),
             compared: self.runs_by_configuration.iter().map(table_json).collect(),

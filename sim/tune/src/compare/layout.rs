@@ -2,11 +2,11 @@
 //! marked as missed, however small the excess.
 
 use host::unit::{show_duration, show_duration_range};
-use kernel::study::column::format_significant;
 use report::glossary::checked_glossary_term;
 use report::html::VerdictSeverity;
 use report::layout::{MISSED_CELL_TEXT, ReportDocument, SectionPart};
 use report::table::table_row;
+use report::text::format_significant;
 
 use super::config::CompareConfig;
 use super::outcome::{

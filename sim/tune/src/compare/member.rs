@@ -8,15 +8,15 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use hardware::draw::RandomStreams;
 use host::real::Machine;
 use host::{Event, Member, Members};
-use kernel::draw::RandomStreams;
-use kernel::outcome::exit;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::exit;
 use serde::{Deserialize, Serialize};
 
 use super::script::SCENARIO_FILE;
-use kernel::error::Error;
-use kernel::session::Session;
 
 /// The first argument of a member's process.
 pub const MEMBER_SUBCOMMAND: &str = "real-member";

@@ -10,10 +10,11 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::probe::link::free_loopback_addresses;
-use kernel::error::Error;
-use kernel::session::Session;
+use runner::error::Error;
+use runner::session::Session;
 use serde::{Deserialize, Serialize};
+
+use crate::probe::link::free_loopback_addresses;
 
 /// The /24 prefix of the addresses inside the namespaces.
 const SUBNET_PREFIX: &str = "10.77.0";

@@ -2,8 +2,8 @@
 //! mean difference over all pairs of real runs. The tolerance for a prediction is 1.5 times the
 //! spread in the baseline, up to half the real value, and a quarter of the real value after a change.
 
-use kernel::outcome::exit;
-use kernel::study::column::format_significant;
+use report::text::format_significant;
+use seed::outcome::exit;
 use serde::Serialize;
 
 use super::config::CompareConfig;

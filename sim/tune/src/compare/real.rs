@@ -8,24 +8,27 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use host::real::Machine;
 use host::unit::{nanos, show_duration};
 use host::{Event, Mutex};
-use kernel::event::{ClientEvent, OpOutcome};
-use kernel::json;
-use kernel::outcome::exit;
-use kernel::parallel::ShouldStopFn;
-use kernel::scenario::Scenario;
-use kernel::workload::Client;
+use record::event::{ClientEvent, OpOutcome};
+use report::progress::run_with_progress_updates;
+use report::terminal::print_stdout;
+use runner::error::Error;
+use runner::json;
+use runner::parallel::ShouldStopFn;
+use runner::session::Session;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use seed::outcome::exit;
+use seed::scenario::Scenario;
+use seed::workload::Client;
 use serde::{Deserialize, Serialize};
 
 use super::cores::ThreadCpuTimes;
@@ -35,10 +38,6 @@ use super::relay::start_delay_proxy;
 use super::script::{AddedDelays, LeaderKillSchedule, RunMetrics, SCENARIO_FILE};
 use crate::machine::shape::{P50_PPM, P99_PPM};
 use crate::probe::samples::LatencySamples;
-use kernel::error::Error;
-use kernel::session::Session;
-use report::progress::run_with_progress_updates;
-use report::terminal::print_stdout;
 
 /// The first argument of a real run's process.
 pub const REAL_RUN_SUBCOMMAND: &str = "real-run";

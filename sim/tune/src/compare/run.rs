@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use host::unit::Size;
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::outcome::exit;
-use kernel::parallel::ShouldStopFn;
-use kernel::session::Session;
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::parallel::ShouldStopFn;
+use runner::session::Session;
+use seed::outcome::exit;
 
 use super::config::CompareConfig;
 use super::network::NetworkMode;

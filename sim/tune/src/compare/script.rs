@@ -8,11 +8,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use host::unit::{nanos, show_duration};
-use kernel::error::Error;
-use kernel::internal::Table;
-use kernel::outcome::Outcome;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::session::Session;
+use runner::builder::Table;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::Outcome;
+use seed::run::{Hooks, Options, run_seed};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::constants::ProfileConstants;

@@ -4,8 +4,8 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use kernel::error::Error;
-use kernel::session::Session;
+use runner::error::Error;
+use runner::session::Session;
 
 use super::{member, real};
 

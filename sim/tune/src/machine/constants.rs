@@ -7,15 +7,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use config::doc::{RawValue, SettingsReader, TomlDoc};
+use hardware::profile::fitted_range::fitted_range_of;
+use hardware::profile::{FsyncBursts, Hardware, Profile};
 use host::settings::Settings;
 use host::unit::{show_duration, show_quantiles};
-use kernel::doc::{RawValue, SettingsReader, TomlDoc};
-use kernel::internal::fitted_range_of;
-use kernel::profile::{FsyncBursts, Hardware, Profile};
-
-use kernel::error::{Error, join_problems};
-use kernel::session::Session;
-use kernel::text::quote_toml_string;
+use runner::error::{Error, join_problems};
+use runner::session::Session;
+use runner::text::quote_toml_string;
 
 /// One constant, as it is written in a profile file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +42,7 @@ pub struct ProfileConstants {
 impl ProfileConstants {
     /// Loads a profile by name or path.
     pub fn load(session: &Session, name: &str) -> Result<ProfileConstants, Error> {
-        if !host::text::is_toml(name) {
+        if !config::text::is_toml(name) {
             let file = format!("{name}.toml");
             let is_profile_name = session.library.profile_text(name).is_ok();
             if !is_profile_name && Path::new(&file).is_file() {

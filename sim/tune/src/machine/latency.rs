@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use hardware::profile::Hardware;
 use host::unit::nanos;
-use kernel::profile::Hardware;
 
 use super::shape::{self, P50_PPM, P99_PPM, P100_PPM};
 

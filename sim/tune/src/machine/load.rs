@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
+use hardware::profile::Hardware;
 use host::unit::{Size, parse_duration_with_hint, show_duration, show_size};
-use kernel::internal::{Table, Value};
-use kernel::profile::Hardware;
+use runner::builder::{Table, Value};
+use runner::error::Error;
+use runner::session::Session;
 
 use super::latency::{fsync_latency_at_quantile, round_trip_at_quantile};
 use super::shape::{P50_PPM, P99_PPM};
-use kernel::error::Error;
-use kernel::session::Session;
 
 /// The node that the generated scenarios run.
 pub const STORE_NODE_NAME: &str = "store";

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use hardware::profile::fitted_range::fitted_range_of;
+use hardware::profile::{Constant, Hardware};
 use host::unit::{nanos, show_quantiles};
-use kernel::error::Error;
-use kernel::internal::fitted_range_of;
-use kernel::profile::{Constant, Hardware};
-use kernel::scenario::Scenario;
-use kernel::session::Session;
-use kernel::study::Study;
+use runner::error::Error;
+use runner::session::Session;
+use seed::scenario::Scenario;
+use study::Study;
 
 use super::constants::ProfileConstants;
 use super::latency::{describe_latencies, fsync_latency_at_quantile, round_trip_at_quantile};

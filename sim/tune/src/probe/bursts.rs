@@ -4,8 +4,8 @@
 //! follows from how many more slow fsyncs surround a slow one than chance would put there: in the
 //! simulator's model, that excess is `density * (length - 1)`.
 
+use hardware::profile::FsyncBursts;
 use host::unit::Ratio;
-use kernel::profile::FsyncBursts;
 
 use super::samples::LatencySamples;
 use crate::machine::shape::P99_PPM;

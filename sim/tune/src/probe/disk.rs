@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 
 use host::unit::{Rate, Size, nanos};
 use host::{Chunks, Host, IoClass, OpenMode, Rng};
-use kernel::outcome::exit;
+use interrupt::InterruptHandler;
+use report::terminal::print_stderr;
+use runner::error::Error;
 use rustix::fs::{Advice, fadvise, statfs, statvfs};
+use seed::outcome::exit;
 
 use super::samples::round_to_three_digits;
-use kernel::error::Error;
-use report::interrupt::InterruptHandler;
-use report::terminal::print_stderr;
 
 /// The prefix of a scratch directory's name. The pid follows.
 const SCRATCH_DIR_PREFIX: &str = ".wavetank-measures-";

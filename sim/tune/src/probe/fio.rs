@@ -84,7 +84,7 @@ impl FioReport {
 impl FioJob {
     /// The job's name in quotes, for messages.
     pub fn quoted_name(&self) -> String {
-        kernel::json::to_json_string(&self.jobname)
+        runner::json::to_json_string(&self.jobname)
     }
 }
 

@@ -12,12 +12,12 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 
 use host::unit::show_quantiles;
+use runner::error::Error;
 
 use super::fio::parse_last_report;
 use super::samples::{LatencySamples, round_to_three_digits};
 use crate::machine::constants::ProfileConstants;
 use crate::machine::shape::{KnownQuantiles, P50_PPM, P100_PPM, TailExtrapolation};
-use kernel::error::Error;
 
 /// The maximum size of an input file, enough for a week of `ping` output.
 const INPUT_BYTES_MAX: u64 = 64_000_000;
@@ -57,7 +57,7 @@ fn read_quantiles_file(
 ) -> Result<(KnownQuantiles, String), Error> {
     let mut bytes = Vec::new();
     let file =
-        File::open(path).and_then(|file| host::text::transcode_to_utf8(BufReader::new(file)));
+        File::open(path).and_then(|file| config::text::transcode_to_utf8(BufReader::new(file)));
     let length = file.and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes));
     let parsed = match length.map_err(|why| Error::unreadable_input(path, &why))? as u64 {
         0..=INPUT_BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),

@@ -45,7 +45,7 @@ impl ProbeResult {
         let constants = self.changed_constants().into_iter();
         let constants = constants
             .map(|c| (c.name.as_str(), ConstantJson { value: &c.value, origin: &c.origin }));
-        kernel::json::to_json_line(&ProbeJson {
+        runner::json::to_json_line(&ProbeJson {
             measured: measured.collect(),
             constants: constants.collect(),
             stands_out: self.findings(),

@@ -5,12 +5,12 @@
 use std::path::Path;
 use std::time::Duration;
 
-use host::text::shell_quote;
 use host::unit::nanos;
 use report::glossary::checked_glossary_term;
 use report::layout::{ReportDocument, SectionPart};
 use report::table::table_row;
 use report::text::format_thousands;
+use util::shell::shell_quote;
 
 use super::bursts::estimate_bursts;
 use super::run::ProbeResult;

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use host::real::Machine;
 use host::unit::{Rate, nanos};
 use host::{Addr, Chunks, Conn, DeliveryMode, Host, IoClass, Receiver, Sender};
+use runner::error::Error;
 
 use super::disk::{random_bytes, transfer_rate};
-use kernel::error::Error;
 
 const DEFAULT_ECHO_PORT: u16 = 7411;
 const PING: &[u8] = b"wavetank probe 1?";

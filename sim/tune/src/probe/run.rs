@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use hardware::profile::{FsyncBursts, Hardware};
 use host::settings::Settings;
 use host::unit::Size;
-use kernel::error::Error;
-use kernel::parallel::ShouldStopFn;
-use kernel::profile::{FsyncBursts, Hardware};
-use kernel::session::Session;
+use runner::error::Error;
+use runner::parallel::ShouldStopFn;
+use runner::session::Session;
 
 use super::disk::ScratchDir;
 use super::import;

@@ -33,7 +33,7 @@ impl LatencySamples {
 
     /// Returns quantile `p`, which is in parts per million.
     pub fn quantile(&self, p: u32) -> u64 {
-        *host::statistics::quantile(&self.0, p.into()).expect("there is a sample")
+        *util::statistics::quantile(&self.0, p.into()).expect("there is a sample")
     }
 
     /// Returns the 95% confidence interval of quantile `p`, or `None` if there are too few samples

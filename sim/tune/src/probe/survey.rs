@@ -17,6 +17,10 @@ use std::time::{Duration, Instant};
 use host::Host;
 use host::real::Machine;
 use host::unit::{Rate, Size, nanos, show_duration, show_quantiles, show_rate, show_size};
+use report::progress::ProgressLine;
+use runner::date::today;
+use runner::error::Error;
+use runner::parallel::ShouldStopFn;
 
 use super::bursts::estimate_bursts;
 use super::disk::{self, FsyncProbeLog, ScratchDir};
@@ -24,10 +28,6 @@ use super::link::EchoConnection;
 use super::samples::{LatencySamples, round_to_three_digits};
 use crate::machine::constants::ProfileConstants;
 use crate::machine::shape::P50_PPM;
-use kernel::date::today;
-use kernel::error::Error;
-use kernel::parallel::ShouldStopFn;
-use report::progress::ProgressLine;
 
 /// The interval between samples of round trips or timers. It is not a multiple of the timer
 /// resolution.

@@ -4,8 +4,8 @@
 use std::fmt;
 
 use host::human::{format_bytes, format_significant};
-use kernel::check::{Measure, MetricUnit};
-use kernel::scenario::{Compare, Symptom};
+use seed::check::{Measure, MetricUnit};
+use seed::scenario::{Compare, Symptom};
 
 use super::quantity::Quantity;
 use super::search::{Breach, Requirement};

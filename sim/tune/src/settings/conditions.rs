@@ -8,10 +8,11 @@ use std::fmt;
 use std::time::Duration;
 
 use host::unit::{DurationRange, nanos, show_duration};
-use kernel::error::Error;
-use kernel::internal::{StudyRunRow, Table, Value};
-use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known_name};
+use runner::builder::{Table, Value};
+use runner::error::Error;
+use runner::session::{Session, require_known_name};
+use seed::scenario::Scenario;
+use study::row::StudyRunRow;
 
 use super::bound::Bound;
 use super::names::effective_value;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kernel::json::to_json_line;
 use report::csv::quote_csv_field;
+use runner::json::to_json_line;
 use serde::Serialize;
 
 use super::outcome::{ChosenSetting, Limit, Miss, Row, RowResult, SettingsTable};

@@ -1,10 +1,10 @@
 //! The table for people: as text, as an HTML report, as Markdown and as a plot.
 
 use host::human::format_percent;
-use kernel::study::column::choose_display_unit;
 use report::html::{LineChart, LinePanel, VerdictSeverity};
 use report::layout::{ReportDocument, SectionPart};
 use report::markdown::escape_inline;
+use study::column::choose_display_unit;
 
 use super::outcome::{ChosenSetting, Confirmed, Row, RowResult, SettingsTable};
 use super::search::has_margin;

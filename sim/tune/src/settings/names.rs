@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use kernel::error::Error;
-use kernel::internal::find_set_key;
-use kernel::library::full_set_key;
-use kernel::scenario::Scenario;
+use runner::error::Error;
+use runner::library::{find_set_key, full_set_key};
+use seed::scenario::Scenario;
 
 use super::quantity::Quantity;
 use super::request::{TuningDefaults, TuningRequest};

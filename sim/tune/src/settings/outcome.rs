@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use kernel::error::Error;
-use kernel::internal::{RunnerError, StudyRunRow};
-use kernel::outcome::exit;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::study::statistics::SummaryStatistics;
 use report::run::labels::HostLabels;
 use report::run::why::describe_election_cause;
+use runner::error::Error;
+use seed::outcome::exit;
+use seed::run::{Hooks, Options, run_seed};
+use study::on_demand::RunnerError;
+use study::row::StudyRunRow;
+use study::statistics::SummaryStatistics;
 
 use super::bound::Bound;
 use super::conditions::ConditionKind;

@@ -5,13 +5,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use config::doc::TomlDoc;
 use host::unit::DurationRange;
-use kernel::doc::TomlDoc;
-use kernel::error::Error;
-use kernel::internal::find_set_key;
-use kernel::library::full_set_key;
-use kernel::scenario::Scenario;
-use kernel::session::Session;
+use runner::error::Error;
+use runner::library::{find_set_key, full_set_key};
+use runner::session::Session;
+use seed::scenario::Scenario;
 
 use super::bound::Bound;
 use super::names::{DerivedSetting, Names, Roles, effective_value};

@@ -1,10 +1,9 @@
 //! What the user asks for: the flags, completed by the scenario's `[tune]` table.
 
+use config::doc::{RawValue, SettingsReader, TomlDoc};
 use host::unit::{DurationRange, Ratio, parse_duration_range};
-use kernel::doc::{RawValue, SettingsReader, TomlDoc};
-use kernel::error::Error;
-use kernel::internal::TUNE_TABLE;
-use kernel::library::LoadError;
+use runner::error::Error;
+use runner::library::{LoadError, TUNE_TABLE};
 
 use super::bound::Bound;
 use super::syntax::{Choice, Derivation, Variation};

@@ -1,10 +1,10 @@
 //! Judges one run. It holds only if it shows that every requirement is met: a run that has not
 //! tested one of them is inconclusive, and never counts for a value.
 
-use kernel::check::Measure;
-use kernel::internal::StudyRunRow;
-use kernel::outcome::Verdict;
-use kernel::scenario::Compare;
+use seed::check::Measure;
+use seed::outcome::Verdict;
+use seed::scenario::Compare;
+use study::row::StudyRunRow;
 
 use super::bound::Bound;
 use super::conditions::Condition;

@@ -8,17 +8,18 @@ use std::time::{Duration, Instant};
 
 use host::human::count_with_noun;
 use host::unit::Size;
-use kernel::error::Error;
-use kernel::hash::short_hash;
-use kernel::internal::{
-    Cell, CellInputs, CellRunner, CellRunnerConfig, RunnerError, StudyRunRow, programs_hash,
-};
-use kernel::outcome::exit;
-use kernel::parallel::ShouldStopFn;
-use kernel::program_hosts;
-use kernel::scenario::Scenario;
-use kernel::session::Session;
 use report::progress::ProgressLine;
+use runner::error::Error;
+use runner::external_programs::support;
+use runner::hash::short_hash;
+use runner::parallel::ShouldStopFn;
+use runner::program_hosts;
+use runner::session::Session;
+use seed::outcome::exit;
+use seed::scenario::Scenario;
+use study::cell::{Cell, CellInputs};
+use study::on_demand::{CellRunner, CellRunnerConfig, RunnerError};
+use study::row::StudyRunRow;
 
 use super::conditions::{recorded_metrics, write_conditions};
 use super::outcome::{Row, SettingsTable};
@@ -104,7 +105,8 @@ pub fn tune_scenario(
 
 /// The runs of a program that has since been rebuilt say nothing about it, so each build has its own.
 fn runs_dir_name(rows: &[Arc<Scenario>]) -> String {
-    let hashes: BTreeSet<String> = rows.iter().filter_map(|it| programs_hash(it)).collect();
+    let hashes: BTreeSet<String> =
+        rows.iter().filter_map(|it| support().programs_hash(it)).collect();
     if hashes.is_empty() {
         return "runs".into();
     }

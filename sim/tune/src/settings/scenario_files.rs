@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use host::text::is_toml;
-use kernel::doc::{RawValue, TomlDoc};
-use kernel::error::Error;
-use kernel::files::{relative_to_cwd, write_atomically};
-use kernel::hash::short_hash;
-use kernel::internal::{TUNE_TABLE, Table, Value};
+use config::doc::{RawValue, TomlDoc};
+use config::text::is_toml;
+use runner::builder::{Table, Value};
+use runner::error::Error;
+use runner::files::{relative_to_cwd, write_atomically};
+use runner::hash::short_hash;
+use runner::library::TUNE_TABLE;
 
 use super::request::{TuningDefaults, TuningRequest};
 

@@ -1,6 +1,6 @@
 //! A setting to choose, and the ladder of round values that its search can try.
 
-use kernel::error::Error;
+use runner::error::Error;
 
 use super::quantity::Quantity;
 use super::search::{Ladder, has_margin};

@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use host::text::shell_quote;
-use kernel::changes::RunOverrides;
-use kernel::error::Error;
-use kernel::internal::{Cell, CellInputs, CellRunner, RunnerError, StudyRunRow};
-use kernel::outcome::{FailureClass, exit};
-use kernel::session::Session;
+use runner::changes::RunOverrides;
+use runner::error::Error;
+use runner::session::Session;
+use seed::outcome::{FailureClass, exit};
+use study::cell::{Cell, CellInputs};
+use study::on_demand::{CellRunner, RunnerError};
+use study::row::StudyRunRow;
+use util::shell::shell_quote;
 
 use super::conditions::Condition;
 use super::problem::Problem;

@@ -6,8 +6,8 @@
 //!   messages and drops its ticks: `server/etcdserver/raft.go`.
 //! - Advice: the "Tuning" page of the 3.5 manual.
 
+use hardware::profile::Hardware;
 use host::unit::Size;
-use kernel::profile::Hardware;
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, timing_grid,

@@ -4,8 +4,8 @@
 //! Every candidate's election timeout is a range from T to 2T. Other ranges are run only if `--now`
 //! gives one.
 
+use hardware::profile::Hardware;
 use host::unit::{Size, show_duration, show_duration_range};
-use kernel::profile::Hardware;
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, parse_timeout_ms,

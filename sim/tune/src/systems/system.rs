@@ -3,11 +3,10 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use hardware::profile::Hardware;
 use host::unit::{DurationRange, Size, parse_duration, show_duration};
-use kernel::profile::Hardware;
-
-use kernel::changes::parse_setting;
-use kernel::error::Error;
+use runner::changes::parse_setting;
+use runner::error::Error;
 
 /// The election timeouts to try, in milliseconds. Each system uses those that it allows.
 pub const TIMEOUTS_TO_TRY_MS: [u64; 20] = [

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use host::unit::{Size, show_duration, show_duration_range, show_size};
-use kernel::internal::{Table, Value};
+use runner::builder::{Table, Value};
 
 use super::disruption::TolerableFault;
 use crate::machine::constants::ProfileConstants;

@@ -12,11 +12,11 @@
 use std::fmt;
 use std::time::Duration;
 
+use config::doc::Problem;
+use hardware::profile::Hardware;
 use host::unit::show_duration;
-use kernel::doc::Problem;
-use kernel::error::Error;
-use kernel::library::LoadError;
-use kernel::profile::Hardware;
+use runner::error::Error;
+use runner::library::LoadError;
 
 use crate::machine::load::parse_duration_in_range;
 use crate::machine::shape::P100_PPM;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use host::unit::{show_duration, show_duration_range};
-use kernel::study::statistics::SummaryStatistics;
 use serde::Serialize;
+use study::statistics::SummaryStatistics;
 
 use super::disruption::TolerableFault;
 use super::outcome::TimeoutTuningResult;
@@ -94,7 +94,7 @@ impl TimeoutTuningResult {
             .iter()
             .chain(&system.no_leader_caveat)
             .chain(&system.write_latency_caveat);
-        kernel::json::to_json_line(&TuneJson {
+        runner::json::to_json_line(&TuneJson {
             system: system.name,
             seeds: format!("{:?}", round.seed_range),
             provisional: self.is_provisional(),

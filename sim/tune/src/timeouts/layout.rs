@@ -2,13 +2,13 @@
 //! explanation is printed in its place. Unstable settings come with a command that reproduces an
 //! election.
 
-use kernel::study::column::format_significant;
 use report::chart::scatter::{PlotPoint, ScatterPlot};
 use report::glossary::checked_glossary_term;
 use report::html::VerdictSeverity;
 use report::layout::{ReportDocument, SectionPart};
-use report::study::format_mean_with_interval;
 use report::table::table_row;
+use report::text::format_significant;
+use study::render::format_mean_with_interval;
 
 use super::case::TestCondition;
 use super::outcome::{MIN_RELIABLE_SEEDS, TimeoutTuningResult};

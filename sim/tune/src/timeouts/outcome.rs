@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
-use host::text::shell_quote;
-use kernel::outcome::exit;
+use seed::outcome::exit;
+use util::shell::shell_quote;
 
 use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};
 use super::search::SearchRoundResult;
@@ -64,7 +64,7 @@ impl TimeoutTuningResult {
         timing: RaftTiming,
         seed: u64,
     ) -> String {
-        let file = kernel::files::relative_to_cwd(
+        let file = runner::files::relative_to_cwd(
             &self.scenario_dir.join(format!("{}.toml", test.scenario_name())),
         );
         let sets = STUDY_CELL_KEYS.iter().zip(self.target.study_cell_values(test, timing));

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use host::real::FileLock;
-use kernel::error::Error;
-use kernel::hash::short_hash;
-use kernel::parallel::ShouldStopFn;
-use kernel::result_store::lock_directory;
-use kernel::session::Session;
 use report::progress::{ProgressLine, run_with_progress_updates};
+use runner::error::Error;
+use runner::hash::short_hash;
+use runner::parallel::ShouldStopFn;
+use runner::result_store::lock_directory;
+use runner::session::Session;
 
 use super::case::ClusterToTune;
 use super::disruption::TolerableFault;

@@ -9,15 +9,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::outcome::exit;
-use kernel::parallel::ShouldStopFn;
-use kernel::run::{Hooks, Options, run_seed};
-use kernel::session::Session;
-use kernel::study::advice::StudyCell;
-use kernel::study::statistics::SummaryStatistics;
-use kernel::study::{StudyConfig, StudyResult, ValidatedStudy};
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::parallel::ShouldStopFn;
+use runner::session::Session;
+use seed::outcome::exit;
+use seed::run::{Hooks, Options, run_seed};
+use study::advice::StudyCell;
+use study::statistics::SummaryStatistics;
+use study::{StudyConfig, StudyResult, ValidatedStudy};
 
 use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};
 use super::disruption::{DAYS_PER_MONTH, TolerableFault};
@@ -303,7 +303,7 @@ impl TimingEvaluator<'_> {
             runner.run(self.should_stop, &mut |_| {})?.ok_or(TuningAbortReason::Stopped)?;
         if result.exit_code != exit::OK {
             let program = self.session.registry.launch_command();
-            let file = host::text::shell_quote(&file.to_string_lossy());
+            let file = util::shell::shell_quote(&file.to_string_lossy());
             let text = format!("some runs failed; to see which, run: {program} study {file}");
             return Err(Error::new(result.exit_code, text).into());
         }

@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use kernel::run::{Hooks, run_seed, Options, leak};
-use kernel::session::Session;
+use seed::run::{Hooks, run_seed, Options, leak};
+use runner::session::Session;
 use wavetank_tokio as tokio;
 
 use super::{NODE_COUNT, PORT, addresses};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use performance::series::OperationClass;
 use seed::Time;
-use seed::internal::OperationClass;
 
 use crate::common::operation_log::{Ending, FinishedOperation};
 

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use host::human::{format_bytes, format_thousands};
+use performance::series::{OperationClass, Quantity, Series};
 use seed::Time;
 use seed::check::CheckView;
-use seed::internal::{OperationClass, Quantity, Series};
 
 use super::calm::Operations;
 use super::warning::{COLUMNS, Warning, curve};

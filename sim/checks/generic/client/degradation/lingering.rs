@@ -5,9 +5,10 @@
 
 use std::ops::Range;
 
+use host::human::format_seconds;
+use performance::series::OperationClass;
 use seed::Time;
 use seed::check::CheckView;
-use seed::internal::{OperationClass, format_seconds};
 
 use super::calm::Operations;
 use super::warning::{Warning, curve_over};

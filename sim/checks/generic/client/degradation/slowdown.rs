@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use host::statistics::quantile;
+use performance::series::OperationClass;
 use seed::Time;
-use seed::internal::OperationClass;
+use util::statistics::quantile;
 
 use super::calm::{Operations, Timeline, split};
 use super::warning::{Warning, curve_over, format_latency};

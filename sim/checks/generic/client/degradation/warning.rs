@@ -3,9 +3,9 @@
 use std::fmt::{self, Display};
 use std::ops::Range;
 
-use host::human::format_significant;
+use host::human::{format_seconds, format_significant};
+use performance::series::SPARKLINE_LEVELS;
 use seed::Time;
-use seed::internal::{SPARKLINE_LEVELS, format_seconds};
 
 use super::calm::split;
 

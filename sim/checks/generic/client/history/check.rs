@@ -5,10 +5,11 @@
 //! test recovery, is judged too if they may have masked a loss, or made the history inconclusive.
 
 use events::HistoryEvent;
+use record::event::{ClientEvent, KernelEvent};
+use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::CheckEvidence;
-use seed::internal::{ControlResult, ControlRun, ServiceEvent};
+use seed::control::{ControlResult, ControlRun};
+use seed::service::ServiceEvent;
 
 use super::initial::InitialState;
 use super::level::RequiredGuarantee;
@@ -26,7 +27,7 @@ pub(crate) struct HistoryCheck {
 }
 
 impl HistoryCheck {
-    pub(crate) fn new(required_level: RequiredGuarantee) -> HistoryCheck {
+    pub fn new(required_level: RequiredGuarantee) -> HistoryCheck {
         HistoryCheck {
             own: HistoryVerdict::new(required_level),
             masking: Masking::default(),

@@ -1,12 +1,13 @@
 //! Passes the events of each client to the check that understands them.
 
 use events::HistoryEvent;
+use record::event::{ClientEvent, KernelEvent};
+use record::evidence::{CheckEvidence, ViolationKind};
 use seed::check::{
     Check, CheckSettings, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent,
 };
-use seed::event::{ClientEvent, KernelEvent};
-use seed::evidence::{CheckEvidence, ViolationKind};
-use seed::internal::{ControlResult, ControlRun, ServiceEvent};
+use seed::control::{ControlResult, ControlRun};
+use seed::service::ServiceEvent;
 
 use super::check::HistoryCheck;
 use super::level::RequiredGuarantee;
@@ -21,7 +22,7 @@ pub(crate) struct ClientKindDispatch<V> {
 
 impl<V: Check + Default + 'static> ClientKindDispatch<V> {
     /// Creates the check, which takes no argument.
-    pub(crate) fn make_check(
+    pub fn make_check(
         argument: Option<&str>,
         level: RequiredGuarantee,
     ) -> Result<Box<dyn Check>, String> {

@@ -3,10 +3,10 @@
 //!
 //! Each text starts with the kind of violation and has its details after a semicolon.
 
+use host::human::format_seconds;
 use judge::Datum;
 use judge::recorded::{Report, Violation};
-use seed::evidence::{self, ViolationKind};
-use seed::internal::format_seconds;
+use record::evidence::{self, ViolationKind};
 
 use super::level::RequiredGuarantee;
 use super::prepare::{

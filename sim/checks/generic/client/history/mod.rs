@@ -27,4 +27,4 @@ pub(crate) use dispatch::ClientKindDispatch;
 pub(crate) use level::RequiredGuarantee;
 pub(crate) use node::{KeyAction, KeyHistory, KeyOp, KeyOpId};
 pub(crate) use node_verdict::{HostName, NodeVerdict};
-pub(crate) use record::ClientHistory;
+pub use record::ClientHistory;

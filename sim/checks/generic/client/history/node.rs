@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use record::event::{ClientEvent, OpOutcome, Phase};
 use seed::check::ObservedEvent;
-use seed::event::{ClientEvent, OpOutcome, Phase};
 
 use super::record::{HistoryPosition, SEQUENCE_START};
 use crate::common::operation::{OperationKind, is_built_in_without_key};
@@ -111,7 +111,7 @@ pub(crate) struct NodeHistory {
 
 impl NodeHistory {
     /// Returns the read that the event reports, or the write that it completes.
-    pub(crate) fn record(&mut self, observed: &ObservedEvent<'_>) -> Option<KeyOpId> {
+    pub fn record(&mut self, observed: &ObservedEvent<'_>) -> Option<KeyOpId> {
         self.event_count += 1;
         let now =
             HistoryPosition { sequence: SEQUENCE_START + self.event_count, at_ns: observed.at };
@@ -213,7 +213,7 @@ impl NodeHistory {
         self.pending_ops.insert((host, number), pending);
     }
 
-    pub(crate) fn key_index(&mut self, name: &str) -> usize {
+    pub fn key_index(&mut self, name: &str) -> usize {
         if let Some(key) = self.key_indices.get(name) {
             return *key;
         }
@@ -231,7 +231,7 @@ impl NodeHistory {
         KeyOpId { key, index: ops.len() - 1 }
     }
 
-    pub(crate) fn op(&self, id: KeyOpId) -> &KeyOp {
+    pub fn op(&self, id: KeyOpId) -> &KeyOp {
         &self.keys[id.key].ops[id.index]
     }
 

@@ -3,8 +3,8 @@
 
 use host::Event;
 use proptest::prelude::*;
+use record::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 use seed::check::{Conclusion, ObservedEvent};
-use seed::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
 
 use super::level::RequiredGuarantee;
 use super::node_verdict::{FAST_SEARCH_STEPS_MAX, NodeVerdict};

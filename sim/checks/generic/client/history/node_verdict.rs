@@ -9,9 +9,11 @@ use events::Request;
 use host::NoteKind;
 use judge::recorded::JepsenEventType;
 use judge::{Action, Datum, Op, Ruling, Status, Subhistory};
+use record::event::OpOutcome;
+use record::evidence::{
+    CheckEvidence, RunNote, TestMistakeKind, ViolationKind, ViolationOperation,
+};
 use seed::check::{CheckView, Conclusion, Finding};
-use seed::event::OpOutcome;
-use seed::evidence::{CheckEvidence, RunNote, TestMistakeKind, ViolationKind, ViolationOperation};
 
 use super::explain::ViolationExplainer;
 use super::level::RequiredGuarantee;
@@ -287,12 +289,12 @@ impl NodeVerdict {
     }
 
     /// The number of reads and compare-and-sets that could have shown a violation.
-    pub(crate) fn compared_count(&self) -> u64 {
+    pub fn compared_count(&self) -> u64 {
         self.history.count_ops(|op| !op.is_write() || op.expected_version.is_some())
     }
 
     /// Returns the operations behind a violation, and what the check named `check` had to ignore.
-    pub(crate) fn evidence(&self, check: &str, view: &CheckView<'_>) -> CheckEvidence {
+    pub fn evidence(&self, check: &str, view: &CheckView<'_>) -> CheckEvidence {
         let history = &self.history;
         let is_on_data = |name: &str| {
             history.keys.iter().any(|key| key.unknown_name == Some(name) && !key.ops.is_empty())

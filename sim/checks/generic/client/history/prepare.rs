@@ -80,7 +80,7 @@ pub(super) fn are_all_register_ops(operations: &[RecordedOperation]) -> bool {
 
 impl ClientHistory {
     /// Returns the history as it is checked: one EDN map per event, with the event's time.
-    pub(crate) fn to_edn_lines(&self) -> Vec<(Time, String)> {
+    pub fn to_edn_lines(&self) -> Vec<(Time, String)> {
         let entries = self.prepare_for_judge(false).events;
         entries
             .iter()

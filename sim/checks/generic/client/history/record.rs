@@ -6,8 +6,8 @@ use std::sync::Arc;
 use events::{HistoryEvent, Request};
 use judge::Datum;
 use judge::recorded::JepsenEventType;
+use record::event::KernelEvent;
 use seed::Time;
-use seed::event::KernelEvent;
 
 /// A position in the history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl RecordedOperation {
 
 /// Everything that the clients reported.
 #[derive(Clone, Default)]
-pub(crate) struct ClientHistory {
+pub struct ClientHistory {
     event_count: u64,
     /// Whether the clients called `Client`'s methods, instead of printing their operations.
     pub(super) is_of_rust_node: bool,
@@ -108,7 +108,7 @@ impl ClientHistory {
         self.last_client_run_by_host.contains_key(&host)
     }
 
-    pub(crate) fn record(&mut self, host: usize, at_ns: Time, event: &HistoryEvent) {
+    pub fn record(&mut self, host: usize, at_ns: Time, event: &HistoryEvent) {
         self.event_count += 1;
         let now = HistoryPosition { sequence: SEQUENCE_START + self.event_count, at_ns };
         self.is_closed |= matches!(event, HistoryEvent::ProbeStarted { is_after_read_back: true });
@@ -171,7 +171,7 @@ impl ClientHistory {
 
     /// A client that a fault kills no longer uses its locks, and their leases may expire at any later
     /// time. Each therefore gets a release whose outcome is unknown.
-    pub(crate) fn on_host_event(&mut self, host: usize, at_ns: Time, event: &KernelEvent) {
+    pub fn on_host_event(&mut self, host: usize, at_ns: Time, event: &KernelEvent) {
         use KernelEvent::{Crashed, Exited, PowerLost};
         if !matches!(event, Crashed { .. } | PowerLost { .. } | Exited { .. }) {
             return;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use judge::recorded::JepsenEventType;
 use seed::Time;
 use seed::check::ObservedEvent;
-use seed::internal::ServiceEvent;
+use seed::service::ServiceEvent;
 
 use super::record::{ClientCommandRun, ClientHistory, RecordedOperation};
 

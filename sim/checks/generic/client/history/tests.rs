@@ -8,9 +8,9 @@ use events::{HistoryEvent, Request};
 use judge::Datum;
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Options, Recording};
 use proptest::prelude::*;
+use record::evidence::TestMistakeKind;
 use seed::check::{Check, Conclusion};
-use seed::evidence::TestMistakeKind;
-use seed::internal::ControlRun;
+use seed::control::ControlRun;
 
 use super::check::HistoryCheck;
 use super::level::RequiredGuarantee;

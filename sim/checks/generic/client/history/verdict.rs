@@ -2,14 +2,13 @@
 //! report to a conclusion and evidence.
 
 use events::HistoryEvent;
-use judge::Ruling;
-use judge::internal::{JudgeError, judge_recording};
+use host::human::format_seconds;
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Model, Options, Recording, Report};
+use judge::{JudgeError, Ruling, judge_recording};
+use record::event::ClientEvent;
+use record::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::Time;
 use seed::check::{CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
-use seed::event::ClientEvent;
-use seed::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
-use seed::internal::format_seconds;
 
 use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint};
 use super::initial::unwritten_register_reads;

@@ -4,17 +4,17 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
 
 use host::backend::Attachment;
-use kernel::error::Error;
-use kernel::evidence::NoteKind;
-use kernel::outcome::{Outcome, exit};
-use kernel::scenario::Scenario;
-use kernel::session::{Session, require_known_name};
 use programs::{DebugOptions, GdbOptions, GdbStop, LogSink};
-use report::run::gdb;
+use record::evidence::NoteKind;
 use report::run::labels::HostLabels;
 use report::run::logs::{LogDestination, LogFilter, LogWriter};
+use runner::error::Error;
+use runner::session::{Session, require_known_name};
+use seed::outcome::{Outcome, exit};
+use seed::scenario::Scenario;
 
 use crate::args::{GdbProcessArg, OutputFormat, ProgramDebugArgs, StopArg};
+use crate::render::gdb;
 
 /// The virtual time that a wrapper script may take to exit after its program has crashed.
 const CRASH_TO_VIOLATION_NS_MAX: u64 = 100_000_000;
@@ -43,7 +43,7 @@ impl ProgramDebugging {
         (args, format): (&ProgramDebugArgs, OutputFormat),
         trial_run: impl FnOnce() -> Result<Outcome, Error>,
     ) -> Result<ProgramDebugging, Error> {
-        let hosts = kernel::program_hosts(scenario);
+        let hosts = runner::program_hosts(scenario);
         check_hosts(args, scenario, &hosts)?;
         let log = open_log(args, format, hosts, HostLabels::of(scenario))?.map(Arc::new);
         let mut options = core_file_options(session, scenario, seed);
@@ -129,7 +129,7 @@ fn open_log(
         with_syscalls: args.strace,
         hosts: hosts.into_iter().collect(),
         time: args.time,
-        pattern: args.grep.clone(),
+        pattern: args.grep.clone().map(|pattern| std::sync::Arc::new(pattern) as _),
     };
     LogWriter::open(filter, destination, labels).map(Some)
 }

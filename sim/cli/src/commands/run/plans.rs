@@ -3,18 +3,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kernel::anchored::{PlanSearch, anchor_failure};
-use kernel::changes::RunOverrides;
-use kernel::error::Error;
-use kernel::files::write_atomically;
-use kernel::outcome::Outcome;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::replay::exact_replay_plan;
-use kernel::run::Options;
-use kernel::scenario::Scenario;
-use kernel::session::Session;
+use explain::anchored::{PlanSearch, anchor_failure};
+use explain::replay::exact_replay_plan;
 use report::progress::{ProgressLine, run_with_progress_updates};
 use report::terminal::print_stderr;
+use runner::changes::RunOverrides;
+use runner::error::Error;
+use runner::files::write_atomically;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use seed::outcome::Outcome;
+use seed::run::Options;
+use seed::scenario::Scenario;
 
 /// About the longest that these replays take, for the progress line.
 const SEARCH_SECONDS: u64 = 30;

@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use host::unit::{Ratio, Size, parse_duration, parse_ratio};
-use kernel::error::Error;
-use kernel::hash::short_hash;
-use kernel::parallel::jobs_or_cpu_count;
-use kernel::session::Session;
-use kernel::storm::{ClientProtocol, StormConfig};
-use report::interrupt::InterruptHandler;
+use interrupt::InterruptHandler;
 use report::terminal::{ColourMode, defer_error, print_stderr, print_stdout};
+use runner::error::Error;
+use runner::hash::short_hash;
+use runner::parallel::jobs_or_cpu_count;
+use runner::session::Session;
+use storm::{ClientProtocol, StormConfig};
 use tune::settings::{
     Bound, Choice, Derivation, SearchOptions, TuningRequest, Variation, tune_scenario,
 };

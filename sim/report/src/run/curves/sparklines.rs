@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use host::human::{count_with_noun, format_percent};
-use kernel::Time;
-use kernel::internal::{Quantity, RunSeries, SPARKLINE_LEVELS as LEVELS, SeriesUnit};
-use kernel::outcome::Outcome;
+use performance::series::{Quantity, RunSeries, SPARKLINE_LEVELS as LEVELS, SeriesUnit};
+use seed::Time;
+use seed::outcome::Outcome;
 
 use super::{ChartChoice, format_millis, format_value, held_by_any, held_share};
 use crate::glossary::checked_glossary_term;
@@ -20,7 +20,7 @@ const LABEL_CHARS_MAX: usize = 40;
 const GAP: char = '·';
 
 #[derive(Clone, Copy)]
-pub(crate) struct SparklineRun<'a> {
+pub struct SparklineRun<'a> {
     pub heading: &'a str,
     pub outcome: &'a Outcome,
     pub series: &'a RunSeries,
@@ -53,7 +53,7 @@ impl Axis {
 }
 
 /// Renders a heading and one line for each chart, and one for the faults if there were any.
-pub(crate) fn render_sparklines(charts: &[ChartChoice], runs: &[SparklineRun<'_>]) -> String {
+pub fn render_sparklines(charts: &[ChartChoice], runs: &[SparklineRun<'_>]) -> String {
     let end_ns = runs.iter().map(|run| run.series.end_ns).max().unwrap_or(0).max(1);
     let axis = Axis { columns: COLUMNS / runs.len(), end_ns };
     let span = format_millis(end_ns as f64 / 1e6);
@@ -133,7 +133,7 @@ fn draw_holders(quantity: Quantity, run: &SparklineRun<'_>, axis: Axis) -> [Stri
     let series = run.series;
     let held = held_by_any(series, quantity);
     let mark = |buckets: Range<usize>| {
-        let time = |it: &&kernel::internal::Series| {
+        let time = |it: &&performance::series::Series| {
             (it.values[buckets.clone()].iter().flatten().sum::<f64>() * 1e6) as u64
         };
         let Some(holder) = series.of(quantity).max_by_key(time).filter(|it| time(it) > 0) else {

@@ -1,7 +1,7 @@
 //! The data of the curves in a run's HTML report. `run_curves.js` draws them.
 
-use kernel::internal::RunSeries;
-use kernel::outcome::Outcome;
+use performance::series::RunSeries;
+use seed::outcome::Outcome;
 use serde::Serialize;
 
 use crate::run::curves::{ChartChoice, PROMINENT_CHARTS, choose_charts};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use events::LogSource;
 use host::unit::parse_instant;
 
-use super::LogPattern;
+use super::LineMatcher;
 
 /// Which lines to write.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct LogFilter {
     /// `None` selects the whole run.
     pub time: Option<TimeRange>,
     /// `None` matches every line.
-    pub pattern: Option<LogPattern>,
+    pub pattern: Option<std::sync::Arc<dyn LineMatcher>>,
 }
 
 impl LogFilter {

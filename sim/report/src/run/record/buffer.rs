@@ -5,7 +5,7 @@
 //! response, separated by gaps that record how many items are missing. Sampling every n-th item
 //! instead would show a run that never happened.
 
-use kernel::Time;
+use seed::Time;
 
 /// The number of items that survive a trim during the run; a trim starts at twice this number. It
 /// is about three times what a report can hold, because most survivors are merely recent and are

@@ -15,9 +15,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kernel::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
-use kernel::observe::ObservedActivity;
-use kernel::{Time, json};
+use record::event::{ClientEvent, KernelEvent, OpOutcome, Phase};
+use runner::json;
+use seed::Time;
+use seed::observe::ObservedActivity;
 
 /// An event's sequence number and virtual time.
 type SequenceAndTime = (u64, Time);

@@ -13,11 +13,11 @@ use std::io::{self, BufWriter, Write};
 use std::ops::Not;
 use std::path::{Path, PathBuf};
 
-use kernel::Time;
-use kernel::error::Error;
-use kernel::internal::RunSeries;
-use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
-use kernel::outcome::Outcome;
+use performance::series::RunSeries;
+use runner::error::Error;
+use seed::Time;
+use seed::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
+use seed::outcome::Outcome;
 use serde::Serialize;
 
 use super::spans::{HostSpan, SpanKind};

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 
 use events::ProgramEvent;
 use host::{Event, EventWeight};
-use kernel::Time;
-use kernel::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
-use kernel::outcome::Violation;
+use seed::Time;
+use seed::observe::{Actor, DeliveryStep, ObservedActivity, Observer, TaskCause};
+use seed::outcome::Violation;
 use serde::Serialize;
 
 use super::buffer::{DroppedRange, RetentionPriority, TrimmedTimelineBuffer};

@@ -8,9 +8,9 @@ use std::any::Any;
 use std::collections::BTreeMap;
 
 use host::Event;
-use kernel::Time;
-use kernel::event::{ClientEvent, KernelEvent, OpOutcome};
-use kernel::observe::{Actor, BusyReason, ObservedActivity};
+use record::event::{ClientEvent, KernelEvent, OpOutcome};
+use seed::Time;
+use seed::observe::{Actor, BusyReason, ObservedActivity};
 
 /// The maximum number of open spans. Beyond it, a new operation's span is closed immediately.
 const OPEN_SPANS_MAX: usize = 100_000;

@@ -1,8 +1,8 @@
 //! Selects the elections of a failure's timeline. They share no term with most violations, but say which
 //! host was in charge.
 
-use kernel::Time;
-use kernel::outcome::RunTraceLine;
+use seed::Time;
+use seed::outcome::RunTraceLine;
 
 /// Returns at most `count` elections: the one whose winner led at `since`, and then the latest.
 pub(super) fn select(past: &[RunTraceLine], since: Time, count: usize) -> Vec<usize> {

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use explain::investigation::CausalChain;
 use host::EventWeight;
-use kernel::Time;
-use kernel::investigation::CausalChain;
-use kernel::outcome::RunTraceLine;
+use seed::Time;
+use seed::outcome::RunTraceLine;
 
 use super::terms::{Terms, without_digits};
 use super::{Candidate, LOST_MESSAGE, Query, looks_like_error};

@@ -1,9 +1,9 @@
 //! What a replay of a failing seed with one setting changed says about the cause.
 
+use explain::diagnosis::{Diagnosis, FinalFaultDiagnosis, TimeoutDiagnosis};
 use host::unit::show_duration;
-use kernel::check::FinalFault;
-use kernel::diagnosis::{Diagnosis, FinalFaultDiagnosis, TimeoutDiagnosis};
-use kernel::outcome::Verdict;
+use seed::check::FinalFault;
+use seed::outcome::Verdict;
 
 /// `is_test` writes the setting as a call of the test API instead of a flag.
 pub(super) fn describe(diagnosis: &Diagnosis, is_test: bool) -> String {

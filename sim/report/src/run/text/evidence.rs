@@ -1,11 +1,11 @@
 //! The parts of a run's report that show its evidence: how much a passing run checked, why a run is
 //! `vacuous` or `unknown`, and, for a violation, the client operations involved. The text comes from
-//! [`kernel::evidence`]; this module only formats it.
+//! [`record::evidence`]; this module only formats it.
 
 use std::collections::BTreeSet;
 
-use kernel::evidence::{CheckEvidence, ViolationOperation};
-use kernel::outcome::{Outcome, Verdict};
+use record::evidence::{CheckEvidence, ViolationOperation};
+use seed::outcome::{Outcome, Verdict};
 
 use super::RunReport;
 use crate::run::idle;

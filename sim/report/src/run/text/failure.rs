@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use explain::investigation::{DisturbedMessage, MessageFate};
 use host::EventWeight;
 use host::unit::show_millis;
-use kernel::evidence::{NoteKind, RunNote};
-use kernel::investigation::{DisturbedMessage, MessageFate};
-use kernel::outcome::{FailureClass, RunTraceLine, Violation};
+use record::evidence::{NoteKind, RunNote};
+use seed::outcome::{FailureClass, RunTraceLine, Violation};
 
 use super::{RunReport, diagnosis, evidence, notes, output};
 use crate::run::labels::HostLabels;

@@ -1,10 +1,9 @@
 //! The end of a run's report: its cost, its origin and the next commands.
 
-use host::text::shell_quote;
-
-use kernel::origin::RunProvenance;
-use kernel::outcome::exit;
-use kernel::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
+use runner::origin::RunProvenance;
+use seed::outcome::exit;
+use seed::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
+use util::shell::shell_quote;
 
 use super::{DigestVisibility, MetricFilter, RunReport, format_ppm_as_percent};
 use crate::text::{format_seconds, format_thousands};

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use kernel::evidence::{NoteKind, RunNote};
-use kernel::outcome::Violation;
+use record::evidence::{NoteKind, RunNote};
+use seed::outcome::Violation;
 
 use super::evidence::format_labelled;
 use crate::run::labels::HostLabels;

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use events::fatal_output::{is_fatal_message, is_rust_panic, is_trailer};
-use host::internal::PRINTED_PREFIX;
-use kernel::Time;
-use kernel::evidence::RunNote;
-use kernel::internal::Death;
-use kernel::outcome::{FailureClass, Outcome, RunTraceLine, Violation};
+use host::program::PRINTED_PREFIX;
+use record::death::Death;
+use record::evidence::RunNote;
+use seed::Time;
+use seed::outcome::{FailureClass, Outcome, RunTraceLine, Violation};
 
 use crate::run::labels::HostLabels;
 use crate::run::relevance::looks_like_error;

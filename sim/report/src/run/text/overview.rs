@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use kernel::check::Measure;
-use kernel::evidence::RunNote;
-use kernel::outcome::{SymptomResult, Violation};
-use kernel::run::format_metric;
-use kernel::scenario::Symptom;
+use record::evidence::RunNote;
+use seed::check::Measure;
+use seed::outcome::{SymptomResult, Violation};
+use seed::run::format_metric;
+use seed::scenario::Symptom;
 
 use super::failure::SCREEN_LINES;
 use super::{
@@ -60,7 +60,7 @@ impl RunReport<'_> {
             .unwrap_or_else(|| page(TIMELINE_LINES_MIN, 0))
     }
 
-    pub(crate) fn render_curves(&self) -> Option<String> {
+    pub fn render_curves(&self) -> Option<String> {
         let series = self.series?;
         let mut charts = choose_charts(self.scenario, series);
         if !self.with_all_curves {

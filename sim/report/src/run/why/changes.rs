@@ -1,6 +1,7 @@
 //! Says which shares of a latency differ between two runs.
 
-use kernel::internal::{OperationClass, Queue, Share, Shares, TimeBreakdown, Wait};
+use performance::critical_path::{Queue, Share, Shares, TimeBreakdown, Wait};
+use performance::series::OperationClass;
 use serde::Serialize;
 
 use super::format_ns;
@@ -78,7 +79,7 @@ fn compare_shares(sides: [&Shares; 2], labels: &HostLabels) -> Vec<ShareChange> 
 }
 
 /// Compares the classes of operations that both runs have.
-pub(crate) fn compare([a, b]: [&TimeBreakdown; 2], labels: &HostLabels) -> Vec<LatencyChange> {
+pub fn compare([a, b]: [&TimeBreakdown; 2], labels: &HostLabels) -> Vec<LatencyChange> {
     let mut changes = Vec::new();
     for first in &a.operations {
         let Some(second) = b.operations.iter().find(|it| it.class == first.class) else { continue };

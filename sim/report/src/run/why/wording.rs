@@ -1,8 +1,9 @@
 //! The words for the shares of a latency.
 
 use host::human::format_thousands;
-use host::internal::SYSCALL_WORK;
-use kernel::internal::{OperationClass, Place, Share, Wait};
+use host::program::SYSCALL_WORK;
+use performance::critical_path::{Place, Share, Wait};
+use performance::series::OperationClass;
 
 use crate::run::labels::HostLabels;
 

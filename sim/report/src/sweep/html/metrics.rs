@@ -1,6 +1,6 @@
 //! The table of a sweep's metrics: how each is distributed, and the command for its worst seed.
 
-use kernel::sweep::tally::MetricSummary;
+use sweep::tally::MetricSummary;
 
 use crate::glossary::{checked_glossary_term, require_defined_headings};
 use crate::html::{Html, copyable_command, escaped_text, sortable_number, sortable_table};

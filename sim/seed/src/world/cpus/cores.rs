@@ -4,12 +4,12 @@
 //! A stopped process leaves its dedicated cores idle, and frees shared cores for other hosts.
 //! Limitation: a fault that steals CPU time from one host slows all hosts that share its cores.
 
+use hardware::profile::DeviceSharing;
+use hardware::share::RoundRobin;
 use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
 
 use crate::Time;
-use crate::model::share::RoundRobin;
-use crate::profile::DeviceSharing;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 

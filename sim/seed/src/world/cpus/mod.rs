@@ -18,25 +18,24 @@ mod cores;
 mod holds;
 mod thread;
 
+use cores::Cores;
+use hardware::draw::hash_pair;
+use hardware::overlaps::ActiveFaultValues;
+pub(crate) use holds::HoldRule;
+use holds::ProgramHolds;
 use host::Work;
 use host::backend::Ticket;
-use host::internal::computation::COMPUTATION_WORK;
+use host::simulated::computation::COMPUTATION_WORK;
 use host::unit::Ratio;
-use host::{invariant, model_bug};
+use performance::critical_path::TaskDelay;
+use thread::Thread;
+use util::{invariant, model_bug};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::env::Env;
 use super::scheduled_event::ScheduledEvent;
 use super::scheduler::WaitReason;
-use crate::Time;
-use crate::critical_path::TaskDelay;
-use crate::draw::hash_pair;
-use crate::model::overlaps::ActiveFaultValues;
-use crate::unsupported;
-use cores::Cores;
-pub(crate) use holds::HoldRule;
-use holds::ProgramHolds;
-use thread::Thread;
+use crate::{Time, unsupported};
 
 /// The parameters of a CPU steal fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,7 +170,7 @@ impl Cpus {
         work: Work,
     ) -> Option<Ticket> {
         assert!(env.scheduler.current_task().is_some(), "{}", unsupported::THREAD_RUN_UNSUPPORTED);
-        if work.kind == host::internal::SYSCALL_WORK {
+        if work.kind == host::program::SYSCALL_WORK {
             env.stats.count_syscalls(work.bytes);
         }
         let demand_ns = env.profile.price(work);

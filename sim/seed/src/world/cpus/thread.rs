@@ -8,10 +8,10 @@
 //! Each wake-up's sample is keyed by host, thread, virtual millisecond and ordinal. Not modelled:
 //! competition for cores between threads that wake at the same time.
 
+use hardware::draw::{JitterStream, hash_pair};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
-use crate::draw::{JitterStream, hash_pair};
 use crate::ready::wake_task;
 use crate::world::env::Env;
 use crate::world::scheduler::Scheduler;

@@ -14,11 +14,9 @@ mod triggers;
 
 use std::collections::BTreeMap;
 
-use super::scheduled_event::EngineEvent;
-use crate::Time;
-use crate::draw::RandomStreams;
-use crate::model::overlaps::ActiveFaultValues;
-use crate::model::tolerance::{Budget, CorruptionBudgets};
+use hardware::draw::RandomStreams;
+use hardware::overlaps::ActiveFaultValues;
+use hardware::tolerance::{Budget, CorruptionBudgets};
 use periods::FaultPeriods;
 pub(crate) use repeating::FaultFiring;
 pub use repeating::FaultRecurrence;
@@ -27,6 +25,9 @@ use requests::RequestTriggers;
 pub use retry_hints::{RetryOverride, RetryOverrides};
 pub(crate) use triggers::DiskEvent;
 use triggers::DiskTriggers;
+
+use super::scheduled_event::EngineEvent;
+use crate::Time;
 pub use triggers::EACH_OCCURRENCE;
 pub(crate) use triggers::{Countdown, NodeSet};
 

@@ -11,8 +11,9 @@
 //! Not supported: parameters and durations that differ between firings. A seed samples them once
 //! per fault.
 
+use hardware::draw::RandomStreams;
+
 use crate::Time;
-use crate::draw::RandomStreams;
 
 /// This many firings at one instant are treated as a livelock.
 const MAX_FIRINGS_PER_INSTANT: usize = 1_000;

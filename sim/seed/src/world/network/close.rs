@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 
 use host::DeliveryMode;
 use host::backend::CloseMode;
-use host::model_bug;
+use util::model_bug;
 
 use super::Network;
 use super::endpoint::report_lost;

@@ -10,16 +10,16 @@
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 
+use hardware::link::exponential_backoff;
 use host::backend::{CloseMode, OpOutput, Ticket};
 use host::unit::nanos;
 use host::{Addr, DeliveryMode};
+use performance::critical_path::with_cause;
 
 use super::endpoint::Endpoint;
 use super::link::HostPair;
 use super::{Listener, Network};
 use crate::Time;
-use crate::critical_path::with_cause;
-use crate::model::link::exponential_backoff;
 use crate::world::env::Env;
 use crate::world::packet::{Port, Syn};
 use crate::world::scheduled_event::NetworkEvent;

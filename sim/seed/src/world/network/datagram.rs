@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use hardware::link::TransmitOutcome;
 use host::{Addr, Chunks, DeliveryMode, IoClass};
 
 use super::Network;
 use super::connect::resolve_addr;
 use super::link::HostPair;
-use crate::model::link::TransmitOutcome;
 use crate::world::env::Env;
 
 impl Network {

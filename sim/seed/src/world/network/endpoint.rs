@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 
+use hardware::overlaps::ActiveFaultValues;
 use host::backend::Ticket;
 use host::unit::nanos;
 use host::{Chunks, DeliveryMode, IoClass};
+use performance::critical_path::MessageId;
 
 use super::keepalive::KeepaliveTimer;
 use super::link::HostPair;
 use super::nagle::Nagle;
 use crate::Time;
-use crate::critical_path::MessageId;
-use crate::model::overlaps::ActiveFaultValues;
 use crate::observe::{DeliveryStep, ObservedActivity};
 use crate::world::env::Env;
 use crate::world::packet::{Packet, Port};

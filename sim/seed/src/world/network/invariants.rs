@@ -1,6 +1,6 @@
 //! The states that a connection can legally be in.
 
-use host::invariant;
+use util::invariant;
 
 use super::Network;
 use crate::world::env::Env;

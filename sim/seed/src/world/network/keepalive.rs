@@ -6,12 +6,12 @@
 
 use std::io::ErrorKind;
 
+use hardware::link::TransmitOutcome;
 use host::tcp::Keepalive;
 use host::unit::nanos;
 
 use super::Network;
 use crate::Time;
-use crate::model::link::TransmitOutcome;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 

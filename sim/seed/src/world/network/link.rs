@@ -5,13 +5,13 @@
 
 use std::collections::VecDeque;
 
+use hardware::draw::JitterStream;
+use hardware::link::{Link as LinkModel, LinkParams, TransmitOutcome};
+use hardware::overlaps::ActiveFaultValues;
 use host::unit::{Rate, Ratio, show_millis, show_rate, show_ratio};
+use performance::critical_path::Transmission;
 
 use crate::Time;
-use crate::critical_path::Transmission;
-use crate::draw::JitterStream;
-use crate::model::link::{Link as LinkModel, LinkParams, TransmitOutcome};
-use crate::model::overlaps::ActiveFaultValues;
 use crate::world::env::Env;
 use crate::world::packet::Packet;
 

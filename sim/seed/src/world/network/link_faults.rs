@@ -8,15 +8,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use hardware::draw::hash_pair;
 use host::DeliveryMode;
 use host::unit::Ratio;
+use record::event::KernelEvent;
 
 use super::Network;
 use super::endpoint::{Endpoint, report_lost};
 use super::link::{HostPair, LinkSlowdown, ParkedPacket};
 use crate::Time;
-use crate::draw::hash_pair;
-use crate::event::KernelEvent;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 

@@ -9,13 +9,13 @@
 //! link layer detects costs a retransmission, and a message that is dropped because of its class
 //! leaves no gap. Not modelled: corruption of control packets.
 
+use hardware::draw::hash_pair;
 use host::{Chunks, IoClass, Rng};
 
 use super::Network;
 use super::endpoint::{report_delivery_step, report_lost};
 use super::link::{HostPair, MessageFault, MessageFaultKind as Kind};
 use crate::Time;
-use crate::draw::hash_pair;
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;

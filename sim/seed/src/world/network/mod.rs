@@ -32,18 +32,18 @@ mod tcp;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{Error, ErrorKind};
 
+use endpoint::Endpoint;
+use hardware::link::{Link as LinkModel, LinkParams};
 use host::backend::Ticket;
 use host::unit::{Ratio, nanos};
-
-use super::env::Env;
-use super::packet::Port;
-use super::scheduled_event::NetworkEvent;
-use crate::model::link::{Link as LinkModel, LinkParams};
-use endpoint::Endpoint;
 use link::{HostPair, Link};
 pub(crate) use link::{LinkSlowdown, MessageFault, MessageFaultKind};
 use per_link::PerLink;
 use reader::SocketReadThrottle;
+
+use super::env::Env;
+use super::packet::Port;
+use super::scheduled_event::NetworkEvent;
 
 #[derive(Default)]
 struct Listener {

@@ -1,6 +1,6 @@
-//! Holds back the partial segments of the endpoints that ask for it. See [`host::internal::nagle`].
+//! Holds back the partial segments of the endpoints that ask for it. See [`host::simulated::nagle`].
 
-use host::internal::nagle::{Coalescer, Coalescing};
+use host::simulated::nagle::{Coalescer, Coalescing};
 use host::{Chunks, IoClass};
 
 use super::Network;

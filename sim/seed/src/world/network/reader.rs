@@ -1,11 +1,11 @@
 //! Slow readers: a process that reads all its connections at one combined rate, in order of
 //! arrival, or does not read at all.
 
+use hardware::overlaps::ActiveFaultValues;
+use hardware::transfer_ns;
 use host::unit::Rate;
 
 use crate::Time;
-use crate::model::overlaps::ActiveFaultValues;
-use crate::model::transfer_ns;
 use crate::world::env::Env;
 use crate::world::scheduled_event::NetworkEvent;
 

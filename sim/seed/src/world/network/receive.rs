@@ -9,12 +9,12 @@
 
 use host::backend::{OpOutput, Ticket};
 use host::unit::Rate;
-use host::{Chunks, DigestInputBuffer};
-use host::{DeliveryMode, invariant, model_bug};
+use host::{Chunks, DeliveryMode, DigestInputBuffer};
+use performance::critical_path::with_cause;
+use util::{invariant, model_bug};
 
 use super::Network;
 use super::endpoint::{report_delivery_step, report_lost};
-use crate::critical_path::with_cause;
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;

@@ -1,4 +1,4 @@
-//! The requests of one service to another, as triggers and as [sites](crate::site). A request is a
+//! The requests of one service to another, as triggers and as [sites](record::site). A request is a
 //! message to the end of a connection that has accepted it.
 //!
 //! A call can fail in three ways, and has a site for each: the request is lost, the reply is lost, or the
@@ -7,9 +7,9 @@
 use std::fmt::Write as _;
 
 use host::{Chunks, DeliveryMode};
+use record::site::{SiteKind, push_template};
 
 use super::Network;
-use crate::site::{SiteKind, push_template};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
 

@@ -1,14 +1,14 @@
 //! The sending side of connections: from a node's message through the window onto the link.
 
+use hardware::link::{Link as LinkModel, TransmitOutcome};
 use host::backend::{OpOutput, Ticket};
-use host::internal::nagle::Coalescer;
+use host::simulated::nagle::Coalescer;
 use host::{Chunks, DeliveryMode, IoClass, TrySendError};
 
 use super::Network;
 use super::endpoint::{report_delivery_step, report_lost};
 use super::link::ParkedPacket;
 use crate::Time;
-use crate::model::link::{Link as LinkModel, TransmitOutcome};
 use crate::observe::DeliveryStep;
 use crate::world::env::Env;
 use crate::world::packet::Packet;

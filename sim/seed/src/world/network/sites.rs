@@ -1,9 +1,10 @@
-//! The [sites](crate::site) of the network: a connection or a message arrives.
+//! The [sites](record::site) of the network: a connection or a message arrives.
 
 use std::fmt::Write as _;
 
+use record::site::SiteKind;
+
 use super::Network;
-use crate::site::SiteKind;
 use crate::world::env::Env;
 use crate::world::sites::Visit;
 

@@ -10,18 +10,18 @@ use std::collections::BTreeSet;
 use std::io;
 use std::task::{Poll, Waker};
 
+use event_queue::EventQueue;
 use host::Mono;
 use host::backend::{OpOutput, Ticket};
-use host::invariant;
+use performance::critical_path::{Tracer, with_cause, with_tracer};
+pub(crate) use requests::{CompletedRequest, FreedRequest, PendingRequest, WaitReason};
+use requests::{RequestState, RequestTable};
+use util::invariant;
 
 use super::scheduled_event::{EngineEvent, ScheduledEvent};
 use crate::Time;
-use crate::critical_path::{Tracer, with_cause, with_tracer};
 use crate::madsim_clock::MadsimClock;
 use crate::ready::{CURRENT_RUN_QUEUE, RunQueue, wake_task};
-use event_queue::EventQueue;
-pub(crate) use requests::{CompletedRequest, FreedRequest, PendingRequest, WaitReason};
-use requests::{RequestState, RequestTable};
 pub(crate) use task::{Task, TaskFuture};
 
 /// The tasks of one host.

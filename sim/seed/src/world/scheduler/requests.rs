@@ -7,8 +7,8 @@ use std::task::{Poll, Waker};
 
 use host::Mono;
 use host::backend::{OpOutput, Ticket};
+use performance::critical_path::{RequestKind, Wait};
 
-use crate::critical_path::{RequestKind, Wait};
 use crate::ready::wake_task;
 
 /// The reason why a request is pending. Deadlock reports include it.

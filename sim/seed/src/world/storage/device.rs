@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use filesystem::SyncRequest;
+use hardware::PPM_SCALE;
+use hardware::files::FileNo;
+use hardware::overlaps::ActiveFaultValues;
+use hardware::share::RoundRobin;
 use host::backend::{OpOutput, Ticket};
+use record::event::KernelEvent;
 
 use crate::Time;
-use crate::event::KernelEvent;
-use crate::model::PPM_SCALE;
-use crate::model::files::FileNo;
-use crate::model::overlaps::ActiveFaultValues;
-use crate::model::share::RoundRobin;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 

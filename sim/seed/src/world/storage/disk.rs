@@ -14,19 +14,18 @@ use std::sync::{Arc, MutexGuard};
 use filesystem::crash::Probe;
 use filesystem::device::SharedFileSystem;
 use filesystem::{FileSystem, OperationId, PersistenceModel, flat};
+use hardware::disk::{DirtyPageTracker, DiskParams};
+use hardware::draw::JitterStream;
+use hardware::files::{FileNo, persistence};
+use hardware::overlaps::ActiveFaultValues;
 use host::IoClass;
 use host::unit::Size;
-
 pub(super) use lifecycle::PowerLossOutcome;
 pub(crate) use lifecycle::PowerLossSpec;
 
 use super::io_faults::IoFaults;
 use super::losses::DiskLosses;
 use crate::Time;
-use crate::draw::JitterStream;
-use crate::model::disk::{DirtyPageTracker, DiskParams};
-use crate::model::files::{FileNo, persistence};
-use crate::model::overlaps::ActiveFaultValues;
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 

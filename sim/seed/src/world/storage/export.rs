@@ -5,10 +5,10 @@ use std::path::Path;
 use filesystem::crash::HostFiles;
 use filesystem::device::SharedFileSystem;
 use filesystem::{FileSystem, Inode, Timestamp, Tree, flat};
+use hardware::latent::DamageOnset;
 
 use super::Storage;
 use super::disk::probe;
-use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
 
 /// Turns the flat names of a Rust node into paths.

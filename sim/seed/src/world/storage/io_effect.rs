@@ -1,9 +1,9 @@
 //! The kinds of fault on individual file operations.
 
+use hardware::latent::DamageOnset;
 use host::unit::Ratio;
 
 use crate::Time;
-use crate::model::latent::DamageOnset;
 
 /// What a fault does to file operations. Each `Ratio` is the fraction of operations affected.
 #[derive(Clone, Copy, Debug)]

@@ -12,14 +12,14 @@
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
 
+use hardware::draw::hash_pair;
+use hardware::files::FileNo;
+use hardware::latent::{DamageCause, DamageKind};
 use host::Rng;
 use host::unit::Ratio;
 
 use super::io_effect::{AfterFailedFsync, IoEffect};
 use crate::Time;
-use crate::draw::hash_pair;
-use crate::model::files::FileNo;
-use crate::model::latent::{DamageCause, DamageKind};
 use crate::world::env::Env;
 
 /// One planned fault on operations on paths that begin with `path_prefix`.

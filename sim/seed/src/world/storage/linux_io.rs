@@ -4,13 +4,13 @@
 use std::ops::Range;
 
 use filesystem::{InodeNumber, PAGE_BYTES, SyncScope};
+use hardware::files::persistence;
 use host::IoClass;
 use host::backend::{OpOutput, Ticket};
+use performance::critical_path::Wait;
 
 use super::device::{DeviceJob, DeviceJobKind};
 use super::{AwaitedSync, Storage};
-use crate::critical_path::Wait;
-use crate::model::files::persistence;
 use crate::world::env::Env;
 use crate::world::scheduler::WaitReason;
 

@@ -1,8 +1,9 @@
 //! Tracks the durable data that faults have destroyed on one disk. Checks use this to excuse a
 //! host.
 
-use crate::event::KernelEvent;
-use crate::model::files::DamageReport;
+use hardware::files::DamageReport;
+use record::event::KernelEvent;
+
 use crate::world::env::Env;
 
 /// The ways in which a disk has lost durable data.

@@ -23,27 +23,27 @@ mod tracing;
 mod volumes;
 mod writeback;
 
+use device::{BlockDevice, DeviceJob, DeviceJobKind};
+pub(crate) use disk::{DiskImage, PowerLossSpec};
+use disk::{HostDisk, PowerLossOutcome};
 use filesystem::{SyncRequest, SyncScope};
+use hardware::disk::DiskParams;
 use host::Rng;
 use host::backend::{OpOutput, Ticket};
-use host::internal::services::ServiceSpec;
+use host::simulated::services::ServiceSpec;
 use host::unit::nanos;
+pub use io_effect::{AfterFailedFsync, IoEffect};
+use locks::FileLocks;
+use performance::critical_path::Wait;
+use record::site::SiteKind;
+use sharing::Disks;
+pub(crate) use tearing::TornWriteParams;
+use volumes::DeviceTable;
 
 use super::env::Env;
 use super::faults::DiskEvent;
 use super::scheduler::WaitReason;
 use crate::Time;
-use crate::critical_path::Wait;
-use crate::model::disk::DiskParams;
-use crate::site::SiteKind;
-use device::{BlockDevice, DeviceJob, DeviceJobKind};
-pub(crate) use disk::{DiskImage, PowerLossSpec};
-use disk::{HostDisk, PowerLossOutcome};
-pub use io_effect::{AfterFailedFsync, IoEffect};
-use locks::FileLocks;
-use sharing::Disks;
-pub(crate) use tearing::TornWriteParams;
-use volumes::DeviceTable;
 
 /// A sync that a node or a program asks for.
 struct AwaitedSync {

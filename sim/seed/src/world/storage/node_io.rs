@@ -4,13 +4,13 @@ use std::io::Result;
 use std::ops::Range;
 
 use filesystem::{ROOT, SyncScope, flat};
+use hardware::files::FileNo;
 use host::backend::{OpOutput, Ticket};
 use host::{Chunks, IoClass, OpenMode};
+use performance::critical_path::Wait;
 
 use super::device::{DeviceJob, DeviceJobKind};
 use super::{AwaitedSync, Storage, volumes};
-use crate::critical_path::Wait;
-use crate::model::files::FileNo;
 use crate::world::env::Env;
 use crate::world::faults::DiskEvent;
 use crate::world::scheduler::WaitReason;

@@ -3,7 +3,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use host::internal::services::ServiceSpec;
+use host::simulated::services::ServiceSpec;
 
 use super::disk::HostDisk;
 

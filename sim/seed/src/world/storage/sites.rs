@@ -1,11 +1,11 @@
-//! The [sites](crate::site) of a disk: writes, both ends of fsyncs, changes to metadata, and
+//! The [sites](record::site) of a disk: writes, both ends of fsyncs, changes to metadata, and
 //! messages that are sent before a write or a rename is durable.
 
 use filesystem::{PendingWrite, SyncScope};
+use hardware::files::FileNo;
+use record::site::{SiteKind, push_path};
 
 use super::disk::HostDisk;
-use crate::model::files::FileNo;
-use crate::site::{SiteKind, push_path};
 use crate::world::env::Env;
 use crate::world::sites::Visit;
 

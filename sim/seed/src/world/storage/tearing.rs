@@ -5,12 +5,11 @@
 //! entry, the host, the file and the sector, so a replay gets the same outcomes.
 
 use filesystem::PersistenceModel;
+use hardware::draw::{RandomStreams, hash_pair};
+use hardware::files::{FileNo, SectorInFlight, SectorOutcome};
 use host::Rng;
 use host::unit::Ratio;
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::draw::{RandomStreams, hash_pair};
-use crate::model::files::{FileNo, SectorInFlight, SectorOutcome};
 
 /// The parameters for tearing the writes that were in progress at a power loss.
 #[derive(Clone, Copy, Debug)]

@@ -1,14 +1,14 @@
 //! Tells the series what is on a disk, and the tracer of critical paths what its requests wait for.
 
+use hardware::files::FileNo;
 use host::backend::Ticket;
+use performance::critical_path::Wait;
+use performance::series::name_pattern;
 
 use super::Storage;
 use super::device::DeviceJob;
 use super::disk::HostDisk;
 use crate::Time;
-use crate::critical_path::Wait;
-use crate::model::files::FileNo;
-use crate::series::name_pattern;
 use crate::world::env::Env;
 
 impl HostDisk {

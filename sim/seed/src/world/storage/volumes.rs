@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 use std::ops::{Index, IndexMut};
 
+use hardware::files::FileNo;
+use hardware::profile::DeviceSharing;
+
 use super::device::BlockDevice;
-use crate::model::files::FileNo;
-use crate::profile::DeviceSharing;
 use crate::world::env::Env;
 
 /// All devices, by index.

@@ -2,16 +2,16 @@
 //! write-back uses device time, but only an fsync makes anything durable.
 
 use filesystem::SyncScope;
+use hardware::files::{FileNo, persistence};
 use host::IoClass;
 use host::backend::{OpOutput, Ticket};
 use host::unit::nanos;
+use performance::critical_path::Wait;
 
 use super::Storage;
 use super::device::{DeviceJob, DeviceJobKind};
 use super::disk::HostDisk;
 use crate::Time;
-use crate::critical_path::Wait;
-use crate::model::files::{FileNo, persistence};
 use crate::world::env::Env;
 use crate::world::scheduled_event::ScheduledEvent;
 use crate::world::scheduler::WaitReason;

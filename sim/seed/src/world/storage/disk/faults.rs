@@ -8,13 +8,13 @@ use filesystem::device::SharedFileSystem;
 use filesystem::extents::extents_of;
 use filesystem::latent::DeviceContents;
 use filesystem::{PAGE_BYTES, SECTOR_BYTES, SyncRequest, SyncScope};
+use hardware::files::{FileNo, persistence};
+use hardware::latent::{DamageCause, DamageOnset};
 use host::Rng;
 use host::unit::Size;
 
 use super::{DiskImage, HostDisk};
 use crate::Time;
-use crate::model::files::{FileNo, persistence};
-use crate::model::latent::{DamageCause, DamageOnset};
 use crate::world::env::Env;
 use crate::world::storage::io_effect::IoEffect;
 use crate::world::storage::io_faults::{FsyncFate, StrayWrite, eio_error, sample_sector};

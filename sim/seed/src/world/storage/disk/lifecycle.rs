@@ -2,14 +2,14 @@
 
 use filesystem::crash::RecordedPowerLoss;
 use filesystem::{CrashModel, FileSystem, Loss, Tree, flat};
+use hardware::draw::hash_pair;
+use hardware::files::{self, Survivor, Tearing, persistence};
+use hardware::latent::DamageOnset;
 use host::Rng;
+use record::event::KernelEvent;
+use record::evidence::NoteKind;
 
 use super::{DiskImage, HostDisk, mount, probe};
-use crate::draw::hash_pair;
-use crate::event::KernelEvent;
-use crate::evidence::NoteKind;
-use crate::model::files::{self, Survivor, Tearing, persistence};
-use crate::model::latent::DamageOnset;
 use crate::world::env::Env;
 use crate::world::storage::tearing::TornWriteParams;
 

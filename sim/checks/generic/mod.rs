@@ -1,4 +1,0 @@
-//! Checks that apply to any node.
-
-pub(crate) mod client;
-pub(crate) mod resources;

@@ -1,0 +1,265 @@
+//! Reads text files in the encodings that editors use: UTF-8 with or without a byte order mark
+//! (BOM), or UTF-16 of either byte order with a BOM. Lines may end in LF or CRLF. The simulator and
+//! the node binary read all user-written files through this module, so a file's meaning does not
+//! depend on the editor.
+//!
+//! Other content is rejected with an error that names the likely cause. Not supported: legacy code
+//! pages and UTF-16 without a BOM, because both could only be guessed.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::path::Path;
+
+use crate::problem::Problem;
+
+/// The maximum size of an input file, in bytes of UTF-8. A plan takes about 100 bytes for each file
+/// that is unsynced at a power loss, so it can have two million of them.
+pub const FILE_MAX: usize = 256 << 20;
+
+/// The number of bytes of UTF-16 that are decoded at a time. Must be even.
+const UTF16_CHUNK_BYTES: u64 = 64 << 10;
+
+/// The reason why a text file could not be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadError {
+    /// An I/O error. The message starts with the file's name.
+    Io(String),
+    /// The file is too large, or is not valid text.
+    Data(Problem),
+}
+
+/// Returns whether `word` has the extension `.toml`, ignoring case.
+pub fn is_toml(word: &str) -> bool {
+    strip_toml_extension(word).is_some()
+}
+
+/// Returns `name` without its `.toml` extension, or `None` if it does not have that extension.
+pub fn strip_toml_extension(name: &str) -> Option<&str> {
+    let (stem, extension) = name.rsplit_once('.')?;
+    extension.eq_ignore_ascii_case("toml").then_some(stem)
+}
+
+/// Reads a text file, and converts CRLF line endings to LF.
+///
+/// # Errors
+/// If the file cannot be read, is larger than `FILE_MAX`, or is not valid text.
+pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
+    let name = path.display().to_string();
+    let error_at =
+        |location, text| ReadError::Data(Problem { place: location, key: String::new(), text });
+    let data_error = |text| error_at(name.clone(), text);
+    let io_error = |why: io::Error| match why.kind() {
+        io::ErrorKind::InvalidData => data_error(why.to_string()),
+        _ => ReadError::Io(format!("{name}: {why}")),
+    };
+    let file = File::open(path).map_err(io_error)?;
+    let mut bytes = Vec::new();
+    // Reading one byte past the limit is enough to detect an oversized file.
+    let mut limited =
+        transcode_to_utf8(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
+    limited.read_to_end(&mut bytes).map_err(io_error)?;
+    if bytes.len() > FILE_MAX {
+        return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
+    }
+    let text = bytes_to_text(bytes)
+        .map_err(|(location, why)| error_at(format!("{name}:{location}"), why))?;
+    Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
+}
+
+/// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
+/// message.
+fn bytes_to_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
+    let location = |before: &[u8]| {
+        let line = before.iter().filter(|b| **b == b'\n').count() + 1;
+        let last = before.rsplit(|b| *b == b'\n').next().unwrap_or_default();
+        format!("{line}:{}", String::from_utf8_lossy(last).chars().count() + 1)
+    };
+    if let Some(at) = bytes.iter().position(|b| *b == 0) {
+        let why = "found a NUL byte: the file is binary, or UTF-16 without a byte order mark; save it \
+             as UTF-8";
+        return Err((location(&bytes[..at]), why.to_string()));
+    }
+    String::from_utf8(bytes).map_err(|why| {
+        let valid_len = why.utf8_error().valid_up_to();
+        let text = format!("not UTF-8 after byte {valid_len}; save it as UTF-8");
+        (location(&why.as_bytes()[..valid_len]), text)
+    })
+}
+
+/// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
+/// computed only once.
+pub struct LineIndex<'a> {
+    file_name: &'a str,
+    text: &'a str,
+    /// The byte offset at which each line starts.
+    line_starts: Vec<usize>,
+    /// The offsets of the bytes that do not start a character. Counting the characters before each
+    /// value would be quadratic in a long line.
+    continuation_bytes: Vec<usize>,
+}
+
+impl<'a> LineIndex<'a> {
+    pub fn new(file_name: &'a str, text: &'a str) -> LineIndex<'a> {
+        let lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1));
+        let continuation_bytes = (0..text.len()).filter(|at| !text.is_char_boundary(*at)).collect();
+        LineIndex { file_name, text, line_starts: lines.collect(), continuation_bytes }
+    }
+
+    pub(crate) fn format_location(&self, at: usize) -> String {
+        let at = self.text.floor_char_boundary(at);
+        let line = self.line_starts.partition_point(|begin| *begin <= at);
+        let chars_before = |at: usize| at - self.continuation_bytes.partition_point(|it| *it < at);
+        let column = chars_before(at) - chars_before(self.line_starts[line - 1]) + 1;
+        format!("{}:{line}:{column}", self.file_name)
+    }
+}
+
+/// Wraps `from` in a reader that lazily decodes it to UTF-8 without a byte order mark.
+///
+/// # Errors
+/// Any error from the underlying reader.
+pub fn transcode_to_utf8<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let mut head = Vec::new();
+    from.by_ref().take(3).read_to_end(&mut head)?;
+    let (bom_len, big_endian) = match head[..] {
+        [0xef, 0xbb, 0xbf] => (3, None),
+        [0xff, 0xfe, ..] => (2, Some(false)),
+        [0xfe, 0xff, ..] => (2, Some(true)),
+        _ => (0, None),
+    };
+    let from = Cursor::new(head.split_off(bom_len)).chain(from);
+    Ok(match big_endian {
+        None => Box::new(from),
+        Some(big_endian) => Box::new(BufReader::new(Utf16Reader {
+            source: from,
+            big_endian,
+            decoded_chunk: Cursor::default(),
+        })),
+    })
+}
+
+/// A reader that transcodes UTF-16 to UTF-8.
+struct Utf16Reader<R> {
+    source: R,
+    big_endian: bool,
+    /// The most recently decoded chunk.
+    decoded_chunk: Cursor<Vec<u8>>,
+}
+
+impl<R: Read> Utf16Reader<R> {
+    fn decode_chunk(&mut self) -> io::Result<Vec<u8>> {
+        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
+        let unit = |pair: &[u8; 2]| match self.big_endian {
+            true => u16::from_be_bytes(*pair),
+            false => u16::from_le_bytes(*pair),
+        };
+        let mut bytes = Vec::new();
+        self.source.by_ref().take(UTF16_CHUNK_BYTES).read_to_end(&mut bytes)?;
+        // Do not split a surrogate pair.
+        if bytes.as_chunks().0.last().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
+            self.source.by_ref().take(2).read_to_end(&mut bytes)?;
+        }
+        if bytes.len() % 2 == 1 {
+            return Err(invalid(
+                "invalid UTF-16: the file ends in the middle of a character; save it as UTF-8",
+            ));
+        }
+        let text: Result<String, _> =
+            char::decode_utf16(bytes.as_chunks().0.iter().map(unit)).collect();
+        text.map(String::into_bytes)
+            .map_err(|_| invalid("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
+    }
+}
+
+impl<R: Read> Read for Utf16Reader<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.decoded_chunk.position() == self.decoded_chunk.get_ref().len() as u64 {
+            self.decoded_chunk = Cursor::new(self.decode_chunk()?);
+        }
+        self.decoded_chunk.read(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Returns `text` in each supported encoding, as (encoding name, bytes).
+    fn in_all_encodings(text: &str) -> Vec<(&'static str, Vec<u8>)> {
+        let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(bytes).collect()
+        };
+        let crlf = text.replace('\n', "\r\n");
+        vec![
+            ("plain", text.into()),
+            ("marked", format!("\u{feff}{text}").into()),
+            ("crlf", crlf.clone().into()),
+            ("little", utf16(text, u16::to_le_bytes)),
+            ("big", utf16(&crlf, u16::to_be_bytes)),
+        ]
+    }
+
+    fn read_via_temp_file(bytes: &[u8]) -> Result<String, ReadError> {
+        use std::sync::atomic::{AtomicU64, Ordering};
+        static NEXT_TEMP_FILE_ID: AtomicU64 = AtomicU64::new(0);
+        let n = NEXT_TEMP_FILE_ID.fetch_add(1, Ordering::Relaxed);
+        let path = std::env::temp_dir().join(format!("wavetank-text-{}-{n}", std::process::id()));
+        std::fs::write(&path, bytes).unwrap();
+        let read = read_text_file(&path);
+        std::fs::remove_file(&path).unwrap();
+        read
+    }
+
+    fn read_error_for(bytes: &[u8]) -> String {
+        match read_via_temp_file(bytes) {
+            Err(ReadError::Data(why)) => why.to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn invalid_text_is_rejected_with_location_and_cause() {
+        assert!(
+            read_error_for(b"a = 1\nb = \"\xe9\"\n")
+                .contains(":2:6: not UTF-8 after byte 11; save")
+        );
+        assert!(read_error_for(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
+        assert!(
+            read_error_for(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
+        );
+        assert!(read_error_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
+        assert!(matches!(read_text_file(Path::new("/dev/zero")), Err(ReadError::Data(why)) if
+            why.text == "too large; the limit is 268435456 bytes"));
+        assert!(matches!(read_text_file(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
+            why.starts_with("/nowhere/x.toml: ")));
+    }
+
+    #[test]
+    fn toml_path_is_recognised_by_extension() {
+        assert!(["a.toml", "dir/small.TOML", "x.Toml"].into_iter().all(is_toml));
+        assert!(["toml", "a.tom", "a.toml/b", "swarm"].into_iter().all(|word| !is_toml(word)));
+    }
+
+    proptest! {
+        #[test]
+        fn all_encodings_decode_to_the_same_text(text in "[^\0\r\u{feff}]{0,40}") {
+            for (encoding, bytes) in in_all_encodings(&text) {
+                prop_assert_eq!(read_via_temp_file(&bytes), Ok(text.clone()), "{}", encoding);
+            }
+        }
+
+        /// A chunk can end anywhere, even inside a surrogate pair.
+        #[test]
+        #[ignore = "slow tier"]
+        fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
+            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(UTF16_CHUNK_BYTES as usize / 4 + extra));
+            for (encoding, bytes) in in_all_encodings(&text) {
+                let mut out = String::new();
+                transcode_to_utf8(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
+                prop_assert!(out == text, "{}", encoding);
+            }
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Small helpers that several crates of the simulator share. None knows about hosts or runs.
+
+pub mod certificates;
+pub mod directories;
+pub mod failure_counts;
+pub mod invariants;
+pub mod minimise;
+pub mod shell;
+pub mod statistics;
+
+/// Virtual time, in nanoseconds since the start of the run.
+pub type Time = u64;
