@@ -96,7 +96,7 @@ fn shards_merge_into_the_whole_sweep() {
     dir.run_wavetank("merge 1 --out part --junit j.xml");
     let junit = fs::read_to_string(dir.0.join("j.xml")).unwrap();
     let count = format!("failures=\"{}\"", junit.matches("<failure ").count());
-    assert!(junit.contains("<failure type=\"sweep\"") && junit.contains(&count), "{junit}");
+    assert!(junit.contains("type=\"sweep\"") && junit.contains(&count), "{junit}");
 }
 
 #[test]

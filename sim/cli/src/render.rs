@@ -7,6 +7,7 @@ pub mod crash;
 pub mod explanations;
 pub mod gdb;
 pub mod grep;
+pub mod junit;
 pub mod list;
 pub mod log;
 pub mod reference;

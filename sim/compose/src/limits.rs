@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use config::text::transcode_to_utf8;
+
 use crate::error::{Error, Result};
 
 /// Applies separately to YAML collections, `${...}`, and chains of `extends` and `include`.
@@ -56,19 +58,16 @@ impl Budget {
         let fail = |cause: &str| Error(format!("cannot read {}: {cause}", path.display()));
         let mut bytes = Vec::new();
         File::open(path)
-            .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .and_then(|file| {
+                transcode_to_utf8(file).take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)
+            })
             .map_err(|error| fail(&format!("{error}; create the file or correct the path")))?;
         if bytes.len() > MAX_FILE_BYTES {
             return Err(fail(&format!("it is over {} MiB; split it", MAX_FILE_BYTES >> 20)));
         }
         self.charge(bytes.len()).map_err(|cause| fail(&cause))?;
-        let text = match bytes.first_chunk() {
-            Some([0xff, 0xfe]) => String::from_utf16le(&bytes).ok(),
-            Some([0xfe, 0xff]) => String::from_utf16be(&bytes).ok(),
-            _ => from_utf8(bytes),
-        };
-        let text = text.filter(|text| !text.contains('\0'));
+        let text = from_utf8(bytes).filter(|text| !text.contains('\0'));
         let text = text.ok_or_else(|| fail("it is not UTF-8, or UTF-16 with a BOM; convert it"))?;
-        Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+        Ok(text.replace("\r\n", "\n"))
     }
 }

@@ -7,17 +7,16 @@
 //! pages and UTF-16 without a BOM, because both could only be guessed.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
+
+use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::problem::Problem;
 
 /// The maximum size of an input file, in bytes of UTF-8. A plan takes about 100 bytes for each file
 /// that is unsynced at a power loss, so it can have two million of them.
 pub const FILE_MAX: usize = 256 << 20;
-
-/// The number of bytes of UTF-16 that are decoded at a time. Must be even.
-const UTF16_CHUNK_BYTES: u64 = 64 << 10;
 
 /// The reason why a text file could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,15 +47,11 @@ pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     let error_at =
         |location, text| ReadError::Data(Problem { place: location, key: String::new(), text });
     let data_error = |text| error_at(name.clone(), text);
-    let io_error = |why: io::Error| match why.kind() {
-        io::ErrorKind::InvalidData => data_error(why.to_string()),
-        _ => ReadError::Io(format!("{name}: {why}")),
-    };
+    let io_error = |why: io::Error| ReadError::Io(format!("{name}: {why}"));
     let file = File::open(path).map_err(io_error)?;
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
-    let mut limited =
-        transcode_to_utf8(BufReader::new(file)).map_err(io_error)?.take(FILE_MAX as u64 + 1);
+    let mut limited = transcode_to_utf8(file).take(FILE_MAX as u64 + 1);
     limited.read_to_end(&mut bytes).map_err(io_error)?;
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
@@ -114,70 +109,10 @@ impl<'a> LineIndex<'a> {
     }
 }
 
-/// Wraps `from` in a reader that lazily decodes it to UTF-8 without a byte order mark.
-///
-/// # Errors
-/// Any error from the underlying reader.
-pub fn transcode_to_utf8<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
-    let mut head = Vec::new();
-    from.by_ref().take(3).read_to_end(&mut head)?;
-    let (bom_len, big_endian) = match head[..] {
-        [0xef, 0xbb, 0xbf] => (3, None),
-        [0xff, 0xfe, ..] => (2, Some(false)),
-        [0xfe, 0xff, ..] => (2, Some(true)),
-        _ => (0, None),
-    };
-    let from = Cursor::new(head.split_off(bom_len)).chain(from);
-    Ok(match big_endian {
-        None => Box::new(from),
-        Some(big_endian) => Box::new(BufReader::new(Utf16Reader {
-            source: from,
-            big_endian,
-            decoded_chunk: Cursor::default(),
-        })),
-    })
-}
-
-/// A reader that transcodes UTF-16 to UTF-8.
-struct Utf16Reader<R> {
-    source: R,
-    big_endian: bool,
-    /// The most recently decoded chunk.
-    decoded_chunk: Cursor<Vec<u8>>,
-}
-
-impl<R: Read> Utf16Reader<R> {
-    fn decode_chunk(&mut self) -> io::Result<Vec<u8>> {
-        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
-        let unit = |pair: &[u8; 2]| match self.big_endian {
-            true => u16::from_be_bytes(*pair),
-            false => u16::from_le_bytes(*pair),
-        };
-        let mut bytes = Vec::new();
-        self.source.by_ref().take(UTF16_CHUNK_BYTES).read_to_end(&mut bytes)?;
-        // Do not split a surrogate pair.
-        if bytes.as_chunks().0.last().is_some_and(|last| unit(last) & 0xfc00 == 0xd800) {
-            self.source.by_ref().take(2).read_to_end(&mut bytes)?;
-        }
-        if bytes.len() % 2 == 1 {
-            return Err(invalid(
-                "invalid UTF-16: the file ends in the middle of a character; save it as UTF-8",
-            ));
-        }
-        let text: Result<String, _> =
-            char::decode_utf16(bytes.as_chunks().0.iter().map(unit)).collect();
-        text.map(String::into_bytes)
-            .map_err(|_| invalid("invalid UTF-16: unpaired surrogate; save the file as UTF-8"))
-    }
-}
-
-impl<R: Read> Read for Utf16Reader<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.decoded_chunk.position() == self.decoded_chunk.get_ref().len() as u64 {
-            self.decoded_chunk = Cursor::new(self.decode_chunk()?);
-        }
-        self.decoded_chunk.read(out)
-    }
+/// Decodes `from` lazily to UTF-8 without a byte order mark. Invalid UTF-8 passes unchanged, so that the
+/// caller can say where it is.
+pub fn transcode_to_utf8(from: impl Read) -> impl BufRead {
+    BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(from))
 }
 
 #[cfg(test)]
@@ -226,10 +161,6 @@ mod tests {
                 .contains(":2:6: not UTF-8 after byte 11; save")
         );
         assert!(read_error_for(b"a\0 \0=\0").contains(":1:2: found a NUL byte"));
-        assert!(
-            read_error_for(b"\xff\xfea").contains(": invalid UTF-16: the file ends in the middle")
-        );
-        assert!(read_error_for(b"\xff\xfe\x00\xd8a\0").contains("unpaired surrogate"));
         assert!(matches!(read_text_file(Path::new("/dev/zero")), Err(ReadError::Data(why)) if
             why.text == "too large; the limit is 268435456 bytes"));
         assert!(matches!(read_text_file(Path::new("/nowhere/x.toml")), Err(ReadError::Io(why)) if
@@ -247,18 +178,6 @@ mod tests {
         fn all_encodings_decode_to_the_same_text(text in "[^\0\r\u{feff}]{0,40}") {
             for (encoding, bytes) in in_all_encodings(&text) {
                 prop_assert_eq!(read_via_temp_file(&bytes), Ok(text.clone()), "{}", encoding);
-            }
-        }
-
-        /// A chunk can end anywhere, even inside a surrogate pair.
-        #[test]
-        #[ignore = "slow tier"]
-        fn long_texts_are_decoded_in_chunks(before in 0usize..3, extra in 0usize..9) {
-            let text = format!("{}{}", "a".repeat(before), "\u{1f30a}".repeat(UTF16_CHUNK_BYTES as usize / 4 + extra));
-            for (encoding, bytes) in in_all_encodings(&text) {
-                let mut out = String::new();
-                transcode_to_utf8(&bytes[..]).unwrap().read_to_string(&mut out).unwrap();
-                prop_assert!(out == text, "{}", encoding);
             }
         }
     }

@@ -10,5 +10,4 @@ mod ladder;
 pub use find::{CauseSearchConfig, CauseSearchResult, EarlyStopReason, find_cause};
 pub use ladder::{
     BranchPoint, FailureToExplain, KneeSearchResult, knee, measure_failure_rates, search_for_knee,
-    wilson,
 };

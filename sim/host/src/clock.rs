@@ -54,18 +54,11 @@ impl Sub<Duration> for Mono {
 pub struct Wall(pub u64);
 
 impl Wall {
-    /// Year, month and day in UTC. Source: Howard Hinnant, "chrono-Compatible Low-Level Date
-    /// Algorithms", `civil_from_days`.
+    /// Year, month and day in UTC.
     pub fn date(self) -> (u64, u64, u64) {
-        let shifted = self.0 / 86_400_000_000_000 + 719_468;
-        let era = shifted / 146_097;
-        let day = shifted % 146_097;
-        let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let day_of_month = day - (153 * month + 2) / 5 + 1;
-        let month = if month < 10 { month + 3 } else { month - 9 };
-        (year + era * 400 + u64::from(month <= 2), month, day_of_month)
+        let time = jiff::Timestamp::from_nanosecond(self.0.into()).expect("a u64 ends in 2554");
+        let date = jiff::tz::Offset::UTC.to_datetime(time);
+        (date.year() as u64, date.month() as u64, date.day() as u64)
     }
 }
 

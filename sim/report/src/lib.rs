@@ -21,7 +21,6 @@
 //! ```
 
 pub mod chart;
-pub mod csv;
 pub mod diff;
 pub mod glossary;
 pub mod html;

@@ -8,12 +8,11 @@ mod findings;
 mod github;
 mod html;
 mod json;
-mod junit;
 mod markdown;
 mod reason;
 mod saved_plans;
 mod search;
-mod suite;
+pub mod suite;
 mod summary;
 mod swarm_table;
 

@@ -51,26 +51,16 @@ pub(crate) fn wrap_first_line(text: &str, indent: usize, width: usize) -> String
     lines.fold(sentence, |all, line| format!("{all}{:indent$}  {line}\n", ""))
 }
 
-/// Wraps text into indented lines of at most `width` characters.
+/// Wraps text into indented lines of at most `width` columns. A path or a flag is never split.
 pub fn wrap_text(text: &str, indent: usize, width: usize) -> String {
     let pad = " ".repeat(indent);
-    let mut out = String::new();
-    let mut line = String::new();
-    for word in text.split_whitespace() {
-        let full = line.chars().count() + 1 + word.chars().count() > width.saturating_sub(indent);
-        if full && !line.is_empty() {
-            out.push_str(&format!("{pad}{line}\n"));
-            line.clear();
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line.push_str(word);
-    }
-    if !line.is_empty() {
-        out.push_str(&format!("{pad}{line}\n"));
-    }
-    out
+    let options = textwrap::Options::new(width)
+        .initial_indent(&pad)
+        .subsequent_indent(&pad)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if words.is_empty() { words } else { textwrap::fill(&words, options) + "\n" }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! size. Whatever else a path leads to, such as `/dev/zero` or a core file, is refused early.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::path::Path;
 
 use crate::error::Error;
@@ -20,7 +20,7 @@ pub fn for_each_line(
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
     let is_stream = !file.metadata().is_ok_and(|it| it.is_file());
     let unreadable = |e| Error::unreadable_input(path, &e);
-    let mut reader = config::text::transcode_to_utf8(BufReader::new(file)).map_err(unreadable)?;
+    let mut reader = config::text::transcode_to_utf8(file);
     let mut line = Vec::new();
     for number in 1_u64.. {
         let invalid =

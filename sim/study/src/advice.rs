@@ -20,14 +20,14 @@ use std::collections::BTreeSet;
 
 use report::text::format_significant;
 use seed::check::MetricUnit;
+use statistics::summary::{
+    Estimate, INTERVAL_SEEDS_MIN, SummaryStatistics, paired_mean_difference, percent_reduction,
+    unseen_percent_max,
+};
 
 use super::column::choose_display_unit;
 use super::definition::{Constraint, RecommendationRule, Study};
 use super::design::humanise_param_value;
-use super::statistics::{
-    Estimate, INTERVAL_SEEDS_MIN, SummaryStatistics, paired_mean_difference, percent_reduction,
-    unseen_percent_max,
-};
 
 /// The measurements of one cell of a study.
 #[derive(Clone, Debug, Default)]

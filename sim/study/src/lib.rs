@@ -35,7 +35,6 @@ pub mod design;
 mod directory;
 mod exclusion;
 mod extrapolation;
-mod interval;
 mod lower_bounds;
 pub mod on_demand;
 mod outcome;
@@ -45,7 +44,7 @@ pub mod render;
 pub mod row;
 mod run;
 mod spec;
-pub mod statistics;
+pub mod spreadsheet;
 mod tasks;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use runner::error::worst_exit_code;
+use statistics::interval::NO_INTERVAL;
 
 use super::advice::{Advice, AdviceContext, StudyCell, StudyTable};
 use super::cells::LoadedStudy;
@@ -13,7 +14,6 @@ use super::definition::Constraint;
 use super::directory::RowsByCellAndSeed;
 use super::exclusion::{describe_deciding_lower_bound, find_exclusions, warn_of_late_faults};
 use super::extrapolation::warn_of_extrapolations;
-use super::interval::NO_INTERVAL;
 use super::row::StudyRunRow;
 
 /// The result of a study.

@@ -5,9 +5,10 @@
 //! then. In a study with `prevents`, the failure is a violated constraint on the `gain` column. In
 //! any other study with such a constraint, it is a nonzero `gain`.
 
+use statistics::summary::unseen_percent_max;
+
 use super::advice::{PlusSign, StudyTable};
 use super::definition::{RecommendationRule, Study};
-use super::statistics::unseen_percent_max;
 
 impl StudyTable {
     /// If the failure occurs in no cell of `group`, returns the text that replaces the

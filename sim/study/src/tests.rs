@@ -7,12 +7,12 @@ use proptest::prelude::*;
 use report::text::format_significant;
 use seed::check::MetricUnit;
 use seed::registry::Registry;
+use statistics::summary::{SummaryStatistics, paired_mean_difference, percent_reduction};
 
 use super::Study;
 use super::advice::{StudyCell, StudyTable};
 use super::column::{Column, choose_display_unit};
 use super::design::humanise_param_value;
-use super::statistics::{SummaryStatistics, paired_mean_difference, percent_reduction};
 
 const VALID_STUDY_TOML: &str = r#"
 title = "T"

@@ -3,7 +3,6 @@
 //! `{format, scenario, test, metrics: {NAME: [[seed, value], ...]}, traced_seeds, waits}`.
 
 mod comparison;
-mod statistics;
 
 use std::collections::BTreeMap;
 use std::path::Path;

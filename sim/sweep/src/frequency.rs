@@ -2,6 +2,7 @@
 //! it has the kind of an old one.
 
 use serde::{Deserialize, Serialize};
+use statistics::proportion::fisher_p_value;
 
 /// The probability of a false alarm, over all kinds of a file.
 const FALSE_ALARM_RATE_MAX: f64 = 0.01;
@@ -27,29 +28,10 @@ impl Frequency {
         has_grown && self.p_value(before) <= FALSE_ALARM_RATE_MAX / test_count.max(1) as f64
     }
 
-    /// Fisher's exact test, one-sided: the probability that this sweep gets at least as many of both
-    /// sweeps' failures, if they fall on seeds at random.
+    /// The probability of such a rise from `before` by chance.
     pub(crate) fn p_value(self, before: Frequency) -> f64 {
-        let failures = self.failed as f64 + before.failed as f64;
-        let seeds = self.seeds as f64 + before.seeds as f64;
-        // The hypergeometric probability of `self.failed`, with sums as long as this sweep only.
-        let mut ln_term = ln_binomial(failures, self.failed)
-            + ln_binomial(seeds - failures, self.seeds - self.failed)
-            - ln_binomial(seeds, self.seeds);
-        let mut sum = ln_term.exp();
-        for failed in self.failed..self.seeds.min(self.failed.saturating_add(before.failed)) {
-            let here = failed as f64;
-            let there = failures - here;
-            let numerator = there * (self.seeds as f64 - here);
-            ln_term += (numerator / ((here + 1.0) * (before.seeds as f64 - there + 1.0))).ln();
-            sum += ln_term.exp();
-        }
-        sum
+        fisher_p_value((before.failed, before.seeds), (self.failed, self.seeds))
     }
-}
-
-fn ln_binomial(n: f64, k: u64) -> f64 {
-    (0..k).map(|i| ((n - i as f64) / (i + 1) as f64).ln()).sum()
 }
 
 #[cfg(test)]
@@ -57,7 +39,7 @@ mod tests {
     use super::*;
 
     fn binomial_probability(Frequency { failed, seeds }: Frequency, rate: f64) -> f64 {
-        let ln = ln_binomial(seeds as f64, failed)
+        let ln = statrs::function::factorial::ln_binomial(seeds, failed)
             + failed as f64 * rate.ln()
             + (seeds - failed) as f64 * (1.0 - rate).ln();
         ln.exp()

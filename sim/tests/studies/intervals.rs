@@ -6,7 +6,7 @@ use std::fs;
 
 use hardware::draw::RandomStreams;
 use host::Rng;
-use study::statistics::{SummaryStatistics, paired_mean_difference, percent_reduction};
+use statistics::summary::{SummaryStatistics, paired_mean_difference, percent_reduction};
 
 use crate::program::{parse_json_lines, run_json, scratch_dir};
 

@@ -217,9 +217,7 @@ fn missing_shard_is_reported_with_the_command_that_runs_it() {
         .find_map(|line| line.strip_prefix("  shard 2/3 has 0 of 2 seeds:  cargo wavetank"));
     assert_eq!(code, 65);
     assert!(
-        fs::read_to_string(dir.join("j.xml"))
-            .unwrap()
-            .contains(r#"<failure type="sweep" message="2 seeds"#)
+        fs::read_to_string(dir.join("j.xml")).unwrap().contains(r#"<failure message="2 seeds"#)
     );
     assert_eq!(run_with_state_dir(&dir, line.unwrap_or_else(|| panic!("{stdout}")), false).0, 0);
     assert_eq!(run_with_state_dir(&dir, merge, false).0, 0);

@@ -44,7 +44,7 @@ impl CiReportArgs {
     /// Returns the files to read and write.
     pub fn ci_files(&self) -> CiFiles {
         CiFiles {
-            junit: self.junit.clone(),
+            junit: self.junit.clone().map(|path| (path, crate::render::junit::render_junit as _)),
             markdown: self.markdown.clone(),
             failed_seeds: self.failed_seeds.clone(),
             known_failures: self.known.clone(),

@@ -24,6 +24,7 @@ use seed::Time;
 use seed::registry::Registry;
 use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
+use statistics::proportion::wilson;
 
 use crate::shrink::FailureIdentity;
 
@@ -64,23 +65,6 @@ impl BranchPoint {
         let (low, high) = wilson(self.failed, self.runs);
         (self.failed as f64 / self.runs.max(1) as f64, low, high)
     }
-}
-
-/// Returns the 95% Wilson score interval for `hits` successes in `total` trials.
-pub fn wilson(hits: u64, total: u64) -> (f64, f64) {
-    if total == 0 {
-        return (0.0, 1.0);
-    }
-    let n = total as f64;
-    let z = 1.96;
-    let p = hits as f64 / n;
-    let centre = p + z * z / (2.0 * n);
-    let half_width = z * (p * (1.0 - p) / n + z * z / (4.0 * n * n)).sqrt();
-    let denominator = 1.0 + z * z / n;
-    // The bounds are exactly 0 and 1 in the extreme cases, regardless of rounding errors.
-    let low = if hits == 0 { 0.0 } else { (centre - half_width) / denominator };
-    let high = if hits == total { 1.0 } else { (centre + half_width) / denominator };
-    (low, high)
 }
 
 /// Returns the indices of the two rungs between which the failure became inevitable.
@@ -207,7 +191,6 @@ fn run_branches_at(
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
 
     use super::*;
 
@@ -236,22 +219,5 @@ mod tests {
         );
         // No adjacent rungs have disjoint intervals, so the closest disjoint pair is chosen.
         assert_eq!(knee(&rungs_from_failure_counts(&[0, 0, 4, 8, 10])), Some((1, 3)));
-    }
-
-    #[test]
-    fn wilson_interval_matches_reference_values() {
-        let (low, high) = wilson(5, 10);
-        assert!((low - 0.2366).abs() < 1e-3 && (high - 0.7634).abs() < 1e-3, "{low} {high}");
-        assert_eq!((wilson(0, 0), wilson(7, 7).1, wilson(0, 7).0), ((0.0, 1.0), 1.0, 0.0));
-    }
-
-    proptest! {
-        #[test]
-        fn wilson_interval_contains_the_observed_fraction(all in 1u64..10_000, part in 0.0f64..=1.0) {
-            let hits = (all as f64 * part) as u64;
-            let (low, high) = wilson(hits, all);
-            let share = hits as f64 / all as f64;
-            prop_assert!(low <= share + 1e-9 && share <= high + 1e-9 && low >= 0.0 && high <= 1.0);
-        }
     }
 }

@@ -19,14 +19,15 @@ use sweep::SweepResult;
 use sweep::known::{KnownFailures, SwarmSample};
 
 use super::suite::ScenarioSweepReport;
-use super::{github, junit, markdown};
+use super::{github, markdown};
 use crate::terminal::{defer_error, print_stderr_unescaped};
 
 /// The files that a sweep writes for a CI job, and the one that it reads.
 #[derive(Clone, Debug, Default)]
 pub struct CiFiles {
     /// Where to write JUnit XML.
-    pub junit: Option<PathBuf>,
+    /// It comes with its renderer, which a `Sim` test need not build.
+    pub junit: Option<(PathBuf, RenderFn)>,
     /// Where to write the Markdown summary.
     pub markdown: Option<PathBuf>,
     /// Where to write the list of failed seeds.
@@ -52,12 +53,16 @@ pub struct CiReporter {
     pub omissions: Vec<String>,
 }
 
+/// Renders the sweeps as the text of a file.
+pub type RenderFn = fn(&[ScenarioSweepReport]) -> String;
+
 impl CiReporter {
     /// Reads the known failures and checks that the output files are writable, before any seed
     /// runs.
     pub fn new(session: &Session, files: &CiFiles, several: bool) -> Result<CiReporter, Error> {
         let remembered = files.known_failures.as_ref().filter(|_| files.updates_known_failures);
-        let reports = [(files.junit.as_ref(), "xml"), (files.markdown.as_ref(), "md")];
+        let reports =
+            [(files.junit.as_ref().map(|(path, _)| path), "xml"), (files.markdown.as_ref(), "md")];
         let plain = [(files.failed_seeds.as_ref(), "txt"), (remembered, "jsonl")];
         let mut taken = BTreeSet::new();
         for (path, default_extension) in
@@ -160,7 +165,9 @@ impl CiReporter {
         let write = |path: &Option<PathBuf>, text: &dyn Fn() -> String| {
             path.iter().for_each(|path| defer_error(write_atomically(path, &text())));
         };
-        write(junit, &|| junit::render_junit(&self.suites));
+        if let Some((path, render)) = junit {
+            defer_error(write_atomically(path, &render(&self.suites)));
+        }
         write(markdown, &|| self.suites.iter().map(markdown::render_scenario_markdown).collect());
         write(failed_seeds, &|| {
             self.suites.iter().map(|s| format_failed_seeds(s, self.has_several_scenarios)).collect()
@@ -235,7 +242,5 @@ mod tests {
                 .contains("``` <b>&\"``x` [0m ::error::100% ```")
         );
         assert_eq!(markdown::render_scenario_markdown(&suite).matches("``` <b>").count(), 6);
-        let xml = junit::render_junit(&[suite]);
-        assert!(!xml.contains("<b>") && !xml.contains('\u{1b}') && !xml.contains("&\""), "{xml}");
     }
 }

@@ -87,7 +87,10 @@ impl BugCatchStats {
             seeds_p95: *quantile(&seeds, 95)?,
             cpu_s_p50: *quantile(&cpu, 50)?,
             catch_rate: ranges_with_catch as f64 / seeds_run.max(1) as f64,
-            catch_rate_interval: explain::cause::wilson(ranges_with_catch as u64, seeds_run),
+            catch_rate_interval: statistics::proportion::wilson(
+                ranges_with_catch as u64,
+                seeds_run,
+            ),
             shrunk_size,
         })
     }

@@ -1,12 +1,14 @@
 //! The date at which a run starts.
 
-use host::Wall;
 use host::settings::Setting;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
-const SECONDS_PER_DAY: u64 = 86_400;
+const UTC: Offset = Offset::UTC;
 /// From 1971, so that no clock fault reaches the epoch, until before nanoseconds overflow an `i64`.
-const YEARS: std::ops::RangeInclusive<u64> = 1971..=2200;
+const YEARS: std::ops::RangeInclusive<i16> = 1971..=2200;
 
 /// The true wall-clock time at virtual time 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,47 +34,25 @@ impl StartDate {
         self.unix_seconds * NANOS_PER_SECOND
     }
 
-    fn civil(self) -> (u64, u64, u64) {
-        Wall(self.unix_seconds.saturating_mul(NANOS_PER_SECOND)).date()
-    }
-
     fn of_text(text: &str) -> Option<StartDate> {
-        if let Some(seconds) = text.strip_prefix('@') {
-            return Some(StartDate { unix_seconds: seconds.parse().ok()? });
-        }
-        let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
-        let [year, month, day] = three_numbers(date, '-')?;
-        let [hour, minute, second] = three_numbers(time.strip_suffix('Z').unwrap_or(time), ':')?;
-        if !YEARS.contains(&year) || day == 0 || hour > 23 || minute > 59 || second > 59 {
-            return None;
-        }
-        let seconds = (hour * 60 + minute) * 60 + second;
-        let start = StartDate {
-            unix_seconds: days_since_epoch(year, month, day) * SECONDS_PER_DAY + seconds,
+        let time = match text.strip_prefix('@') {
+            Some(seconds) => Timestamp::from_second(seconds.parse().ok()?),
+            None => {
+                let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00:00"));
+                let time = time.strip_suffix('Z').unwrap_or(time);
+                UTC.to_timestamp(DateTime::strptime("%F %T", format!("{date} {time}")).ok()?)
+            }
         };
-        // February 30 would come back as a day in March.
-        (start.civil() == (year, month, day)).then_some(start)
+        let time = time.ok().filter(|time| YEARS.contains(&UTC.to_datetime(*time).year()))?;
+        Some(StartDate { unix_seconds: time.as_second() as u64 })
     }
-}
-
-fn three_numbers(text: &str, separator: char) -> Option<[u64; 3]> {
-    let numbers = text.split(separator).map(|number| number.parse::<u16>().ok().map(u64::from));
-    numbers.collect::<Option<Vec<_>>>()?.try_into().ok()
-}
-
-/// Source: Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", `days_from_civil`.
-fn days_since_epoch(year: u64, month: u64, day: u64) -> u64 {
-    // Years start in March, so that the leap day is their last.
-    let year = year - u64::from(month <= 2);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    year * 365 + year / 4 - year / 100 + year / 400 + day_of_year - 719_468
 }
 
 impl Setting for StartDate {
     const KIND: &'static str = "date";
 
     fn parse(text: &str, _: &'static str) -> Result<StartDate, String> {
-        StartDate::of_text(text.trim()).filter(|it| YEARS.contains(&it.civil().0)).ok_or_else(|| {
+        StartDate::of_text(text.trim()).ok_or_else(|| {
             format!(
                 "`{text}` is not a date from {} to {}; write 2030-06-15, 2030-06-15T12:00:00Z in UTC, \
                  or @ and the seconds since 1970",
@@ -83,12 +63,8 @@ impl Setting for StartDate {
     }
 
     fn show(&self) -> String {
-        let (year, month, day) = self.civil();
-        let date = format!("{year}-{month:02}-{day:02}");
-        match self.unix_seconds % SECONDS_PER_DAY {
-            0 => date,
-            it => format!("{date}T{:02}:{:02}:{:02}Z", it / 3_600, it / 60 % 60, it % 60),
-        }
+        let time = Timestamp::from_second(self.unix_seconds as i64).expect("it is before 2201");
+        time.to_string().trim_end_matches("T00:00:00Z").to_string()
     }
 }
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use statistics::summary::SummaryStatistics;
 
 use super::conclusions::{StudyReport, seed_count};
 use crate::advice::{Advice, StudyCell};
-use crate::statistics::SummaryStatistics;
 
 type SettingsJson<'a> = BTreeMap<&'a str, &'a str>;
 

@@ -7,10 +7,10 @@ use report::glossary::{self, checked_glossary_term, require_defined_headings};
 use report::table::{render_table, table_row, wrap_text};
 use report::terminal::ColourMode;
 use report::text::format_significant;
+use statistics::summary::{INTERVAL_SEEDS_MIN, SummaryStatistics};
 
 use super::conclusions::StudyReport;
 use crate::FailedRunGroup;
-use crate::statistics::{INTERVAL_SEEDS_MIN, SummaryStatistics};
 
 /// The quantile table is omitted if it would have more rows than this.
 const QUANTILE_ROWS_MAX: usize = 48;

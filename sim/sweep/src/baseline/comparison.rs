@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use statistics::shift::Shift;
 use util::statistics::quantile;
 
 use super::Baseline;
 use super::TracedOperations::{self, SlowestReads, SlowestWrites, TypicalReads, TypicalWrites};
-use super::statistics::Shift;
 
 /// The probability that an unchanged build fails, over all metrics and scenarios of a file.
 const FALSE_ALARM_RATE_MAX: f64 = 0.01;

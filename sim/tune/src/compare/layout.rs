@@ -7,11 +7,12 @@ use report::html::VerdictSeverity;
 use report::layout::{MISSED_CELL_TEXT, ReportDocument, SectionPart};
 use report::table::table_row;
 use report::text::format_significant;
+use statistics::summary::median;
 
 use super::config::CompareConfig;
 use super::outcome::{
     BASELINE_TOLERANCE_SPREADS, CompareResult, MAX_BASELINE_TOLERANCE_FRACTION,
-    RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION, median,
+    RealAndSimulatedRuns, VARIANT_TOLERANCE_FRACTION,
 };
 use super::run::SEEDS_PER_REAL_RUN;
 use super::script::{AddedDelays, METRIC_NAMES_AND_UNITS};

@@ -5,6 +5,7 @@
 use report::text::format_significant;
 use seed::outcome::exit;
 use serde::Serialize;
+use statistics::summary::median;
 
 use super::config::CompareConfig;
 use super::network::NetworkMode;
@@ -96,10 +97,6 @@ fn sorted_metric_values(runs: &[RunMetrics], index: usize) -> Vec<f64> {
 fn sorted(mut values: Vec<f64>) -> Vec<f64> {
     values.sort_by(f64::total_cmp);
     values
-}
-
-pub fn median(sorted: &[f64]) -> f64 {
-    sorted[(sorted.len() - 1) / 2].midpoint(sorted[sorted.len() / 2])
 }
 
 /// Summarises the medians of `runs` in one line.

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufReader, Read};
+use std::io::Read;
 use std::path::Path;
 
 use host::unit::show_quantiles;
@@ -56,8 +56,7 @@ fn read_quantiles_file(
     parse: fn(&str) -> ParsedQuantiles,
 ) -> Result<(KnownQuantiles, String), Error> {
     let mut bytes = Vec::new();
-    let file =
-        File::open(path).and_then(|file| config::text::transcode_to_utf8(BufReader::new(file)));
+    let file = File::open(path).map(config::text::transcode_to_utf8);
     let length = file.and_then(|file| file.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes));
     let parsed = match length.map_err(|why| Error::unreadable_input(path, &why))? as u64 {
         0..=INPUT_BYTES_MAX => parse(&String::from_utf8_lossy(&bytes)),

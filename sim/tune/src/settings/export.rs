@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use report::csv::quote_csv_field;
 use runner::json::to_json_line;
 use serde::Serialize;
 
@@ -150,10 +149,7 @@ impl SettingsTable {
                 ]);
             }
         }
-        let format_line = |fields: &Vec<String>| {
-            fields.iter().map(|it| quote_csv_field(it)).collect::<Vec<_>>().join(",") + "\n"
-        };
-        lines.iter().map(format_line).collect()
+        study::spreadsheet::to_csv(&lines)
     }
 }
 

@@ -8,9 +8,9 @@ use report::run::why::describe_election_cause;
 use runner::error::Error;
 use seed::outcome::exit;
 use seed::run::{Hooks, Options, run_seed};
+use statistics::summary::SummaryStatistics;
 use study::on_demand::RunnerError;
 use study::row::StudyRunRow;
-use study::statistics::SummaryStatistics;
 
 use super::bound::Bound;
 use super::conditions::ConditionKind;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use host::unit::{show_duration, show_duration_range};
 use serde::Serialize;
-use study::statistics::SummaryStatistics;
+use statistics::summary::SummaryStatistics;
 
 use super::disruption::TolerableFault;
 use super::outcome::TimeoutTuningResult;

@@ -15,8 +15,8 @@ use runner::parallel::ShouldStopFn;
 use runner::session::Session;
 use seed::outcome::exit;
 use seed::run::{Hooks, Options, run_seed};
+use statistics::summary::SummaryStatistics;
 use study::advice::StudyCell;
-use study::statistics::SummaryStatistics;
 use study::{StudyConfig, StudyResult, ValidatedStudy};
 
 use super::case::{ClusterToTune, STUDY_CELL_KEYS, TestCondition};

@@ -21,7 +21,7 @@ pub const INTERVAL_SEEDS_MIN: usize = 5;
 /// The number of random weightings per confidence interval.
 pub const RESAMPLES: u64 = 1_000;
 /// The bounds of a mean that has no confidence interval.
-pub(super) const NO_INTERVAL: [f64; 2] = [f64::NEG_INFINITY, f64::INFINITY];
+pub const NO_INTERVAL: [f64; 2] = [f64::NEG_INFINITY, f64::INFINITY];
 /// The assumed limits are this many sample ranges beyond the sample, divided by the square root of
 /// the number of nonzero values.
 const MARGIN_RANGES: f64 = 3.0;

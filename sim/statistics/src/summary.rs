@@ -87,7 +87,7 @@ impl SummaryStatistics {
     }
 
     /// Returns the mean with its confidence interval.
-    pub(super) fn estimate(&self) -> Estimate {
+    pub fn estimate(&self) -> Estimate {
         Estimate { value: self.mean, low: self.ci[0], high: self.ci[1], seeds: self.seeds }
     }
 
@@ -108,6 +108,11 @@ impl SummaryStatistics {
             ci,
         })
     }
+}
+
+/// The middle of `sorted`, or the mean of the two middle values.
+pub fn median(sorted: &[f64]) -> f64 {
+    sorted[(sorted.len() - 1) / 2].midpoint(sorted[sorted.len() / 2])
 }
 
 /// Estimates the mean paired difference, second minus first. Returns `None` if there are no pairs.
@@ -141,6 +146,6 @@ pub fn percent_reduction(pairs: &[(f64, f64)]) -> Option<Estimate> {
 
 /// Returns the 95% upper confidence bound on the percentage of runs with an event that occurred in
 /// none of `runs` runs.
-pub(super) fn unseen_percent_max(runs: usize) -> f64 {
+pub fn unseen_percent_max(runs: usize) -> f64 {
     (100.0 * (1.0 - 0.05_f64.powf(1.0 / runs as f64))).ceil()
 }

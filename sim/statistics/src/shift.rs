@@ -10,7 +10,7 @@ const INTERVAL_ERRORS: f64 = 1.96;
 
 /// How much higher the second sample is.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shift {
+pub struct Shift {
     pub mean: f64,
     standard_error: f64,
     /// The rank statistic, in standard deviations above what chance gives.
