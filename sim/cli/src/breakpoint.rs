@@ -14,6 +14,7 @@ use runner::parallel::lock_ignoring_poison;
 use runner::session::require_known_name;
 use seed::Time;
 use seed::observe::{ObservedActivity, Observer};
+use util::Invalid;
 
 /// The name that matches any event that violates a check.
 const VIOLATION: &str = "violation";
@@ -30,7 +31,7 @@ pub struct EventBreakpoint {
 
 impl EventBreakpoint {
     /// Parses `EVENT[:HOST][@TIME]`.
-    pub fn parse(text: &str) -> Result<EventBreakpoint, String> {
+    pub fn parse(text: &str) -> Result<EventBreakpoint, Invalid> {
         let (event_and_host, from_ns) = match text.split_once('@') {
             Some((before, time)) => (before, parse_instant(time)?),
             None => (text, 0),
@@ -40,7 +41,7 @@ impl EventBreakpoint {
             None => (event_and_host, None),
         };
         if event_name.is_empty() || host == Some("") {
-            return Err("expected EVENT[:HOST][@TIME], such as vote_granted:n5@1.9s".to_string());
+            return Err("expected EVENT[:HOST][@TIME], such as vote_granted:n5@1.9s".into());
         }
         let event_name = event_name.to_string();
         Ok(EventBreakpoint { event_name, host: host.map(str::to_string), from_ns })

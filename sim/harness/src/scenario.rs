@@ -10,6 +10,7 @@ use runner::default_faults::{
 };
 use seed::registry::{Definition, Registry};
 use testkit::spec::Spec;
+use util::{Invalid, invalid};
 
 use crate::applicable::check_applies;
 use crate::check::CHECK;
@@ -20,7 +21,7 @@ use crate::script::{Scripts, Setup};
 use crate::script_faults::SCRIPT_HOST;
 
 /// The registry has no scenario.
-pub(crate) fn build(test: &Arc<TestContext>) -> Result<(Registry, Table), String> {
+pub(crate) fn build(test: &Arc<TestContext>) -> Result<(Registry, Table), Invalid> {
     let TestContext { spec, names, mode } = &**test;
     validate(spec, names, &**mode)?;
     let clients = Clients(test.clone());
@@ -41,13 +42,14 @@ pub(crate) fn build(test: &Arc<TestContext>) -> Result<(Registry, Table), String
         .append("fault", faults(spec, names, &**mode));
     for (key, text) in &spec.settings {
         if !scenario.can_set(key) {
-            return Err(format!(
+            return Err(invalid!(
                 "{key}: `Sim::set` cannot replace a table, or set a part of another value"
             ));
         }
         let value =
             if text.starts_with('[') { Value::parse(text) } else { Ok(text.as_str().into()) };
-        scenario = scenario.set(key, value.map_err(|error| format!("{key}: {}", error.message()))?);
+        scenario =
+            scenario.set(key, value.map_err(|error| invalid!("{key}: {}", error.message()))?);
     }
     let mut faults = faults::words();
     faults.retain(|fault| check_applies(&**mode, fault.word).is_ok());
@@ -63,7 +65,7 @@ pub(crate) fn build(test: &Arc<TestContext>) -> Result<(Registry, Table), String
     Ok((registry, scenario))
 }
 
-fn validate(spec: &Spec, names: &HostNames, mode: &dyn Mode) -> Result<(), String> {
+fn validate(spec: &Spec, names: &HostNames, mode: &dyn Mode) -> Result<(), Invalid> {
     if spec.host_names.is_empty() && !(spec.creates_own_nodes() && mode.shares_memory()) {
         return Err("the test has no host; call `Sim::host` or `Sim::hosts`".into());
     }
@@ -71,7 +73,7 @@ fn validate(spec: &Spec, names: &HostNames, mode: &dyn Mode) -> Result<(), Strin
         return Err("the test checks nothing; call `Sim::client` or `Sim::script`".into());
     }
     if mode.shares_memory() && spec.settings.contains_key("check.never_printed") {
-        return Err(format!(
+        return Err(invalid!(
             "`check.never_printed` cannot see the output of hosts that share a process; assert \
              instead, or {USE_PROCESSES}"
         ));
@@ -84,7 +86,7 @@ fn validate(spec: &Spec, names: &HostNames, mode: &dyn Mode) -> Result<(), Strin
         };
         let is_reserved = ["", "localhost", SCRIPT_HOST].contains(&name.as_str());
         if is_reserved || is_other_host(names) || is_other_host(&unnamed) {
-            return Err(format!(
+            return Err(invalid!(
                 "host number {number} cannot be called `{name}`: that name is taken. Hosts are also \
                  called n1, n2 and so on, and clients c1, c2 and so on"
             ));

@@ -10,6 +10,7 @@ use seed::registry::unknown_name_error;
 use seed::scripted::ScriptedFault;
 use testkit::fault::{Fault, FaultFields};
 use testkit::protocol::{Link, Reply, Request};
+use util::{Invalid, invalid};
 
 use crate::applicable::{ALL_FAULTS, check_applies};
 use crate::client::ClientRun;
@@ -97,7 +98,7 @@ impl Link for ScriptFaults {
             }
             other => Ok(self.run.call(other)),
         };
-        reply.unwrap_or_else(Reply::Invalid)
+        reply.unwrap_or_else(|why| Reply::Invalid(why.into()))
     }
 }
 
@@ -112,37 +113,39 @@ impl ScriptFaults {
         (script.clone(), EndsFaults(script))
     }
 
-    fn partition(&self, one: &str, other: &str) -> Result<(), String> {
+    fn partition(&self, one: &str, other: &str) -> Result<(), Invalid> {
         let hosts = vec![self.resolve(one)?, self.resolve(other)?];
         self.begin("network_partition", Arc::new(CutLink), hosts, None);
         Ok(())
     }
 
-    fn inject(&self, fault: FaultFields) -> Result<(), String> {
+    fn inject(&self, fault: FaultFields) -> Result<(), Invalid> {
         let kind = &fault.kind;
         if fault.on.is_empty() {
-            return Err(format!("`{kind}`: in a script, name the host with `Fault::on`"));
+            return Err(invalid!("`{kind}`: in a script, name the host with `Fault::on`"));
         }
         if fault.has_start() {
-            return Err(format!("`{kind}`: in a script, a fault starts now; sleep instead"));
+            return Err(invalid!("`{kind}`: in a script, a fault starts now; sleep instead"));
         }
         check_applies(&*self.run.test.mode, kind)?;
         let definitions = &ALL_FAULTS.faults;
         let Some(definition) = definitions.iter().find(|it| it.word == kind) else {
-            return Err(unknown_name_error("fault", kind, definitions.iter().map(|it| it.word)));
+            return Err(
+                unknown_name_error("fault", kind, definitions.iter().map(|it| it.word)).into()
+            );
         };
         let settings = || definition.fields.iter().map(|field| field.name);
         if let Some((key, _)) = fault.params.iter().find(|(key, _)| settings().all(|it| it != *key))
         {
-            return Err(format!("`{kind}`: {}", unknown_name_error("setting", key, settings())));
+            return Err(invalid!("`{kind}`: {}", unknown_name_error("setting", key, settings())));
         }
         let action = definition.make(&fault.params.into_iter().collect());
-        let action = action.map_err(|(key, why)| format!("{kind}.{key}: {why}"))?;
+        let action = action.map_err(|(key, why)| invalid!("{kind}.{key}: {why}"))?;
         let mut hosts = Vec::new();
         for name in &fault.on {
             let host = self.resolve(name)?;
             if !host.starts_with('n') {
-                return Err(format!("`{kind}`: `{name}` is a client, and not a server"));
+                return Err(invalid!("`{kind}`: `{name}` is a client, and not a server"));
             }
             hosts.push(host);
         }
@@ -164,7 +167,7 @@ impl ScriptFaults {
     }
 
     /// Returns the id with which to ask whether the restart is over.
-    fn restart(&self, name: &str) -> Result<u64, String> {
+    fn restart(&self, name: &str) -> Result<u64, Invalid> {
         let host = self.resolve(name)?;
         if !self.has_taken_down(&host) {
             self.inject(FaultFields::of(Fault::crash().on(name)))?;
@@ -178,12 +181,14 @@ impl ScriptFaults {
         Ok(restarts.len() as u64 - 1)
     }
 
-    fn resolve(&self, name: &str) -> Result<String, String> {
+    fn resolve(&self, name: &str) -> Result<String, Invalid> {
         let names = &self.run.test.names;
         match names.canonical(name) {
             Some(host) => Ok(host),
             None if name == SCRIPT_HOST => Ok(self.run.engine.host.name().to_string()),
-            None => Err(unknown_name_error("host", name, names.servers.iter().map(|it| &**it))),
+            None => {
+                Err(unknown_name_error("host", name, names.servers.iter().map(|it| &**it)).into())
+            }
         }
     }
 

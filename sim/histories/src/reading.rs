@@ -10,6 +10,7 @@ use std::path::Path;
 use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use runner::error::Error;
 use serde_json::Value;
+use util::{Invalid, invalid};
 
 use super::source::RawLine;
 use super::tally::{HistoryCheckOutcome, HistoryVerdictTally};
@@ -212,13 +213,13 @@ impl<'a> HistoryReader<'a> {
     }
 }
 
-fn decode_line(line: &[u8]) -> Result<&str, String> {
+fn decode_line(line: &[u8]) -> Result<&str, Invalid> {
     std::str::from_utf8(line)
-        .map_err(|e| format!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
+        .map_err(|e| invalid!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
 }
 
 /// Parses a JSONL line. Returns `None` if it is blank.
-fn parse_jsonl_line(line: &[u8], options: &Options) -> Result<Option<recorded::Line>, String> {
+fn parse_jsonl_line(line: &[u8], options: &Options) -> Result<Option<recorded::Line>, Invalid> {
     match decode_line(line)?.trim() {
         "" => Ok(None),
         text => recorded::parse_line(text, options).map(Some),

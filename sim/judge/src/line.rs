@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
+use util::{Invalid, invalid};
 
 use crate::datum::Datum;
 use crate::history::{Action, Op, Status, Subhistory};
@@ -70,8 +71,9 @@ impl JsonlModel {
 ///
 /// # Errors
 /// Returns a one-sentence message if the line is not a valid history.
-pub fn parse(line: &str) -> Result<History, String> {
-    parse_history(line).map_err(|error| error.describe(&MODELS_BY_NAME.map(|(name, _)| name)))
+pub fn parse(line: &str) -> Result<History, Invalid> {
+    Ok(parse_history(line)
+        .map_err(|error| error.describe(&MODELS_BY_NAME.map(|(name, _)| name)))?)
 }
 
 /// Why a line is not a history of `parse`.
@@ -81,9 +83,9 @@ pub(crate) enum LineError {
     Invalid(String),
 }
 
-impl From<String> for LineError {
-    fn from(why: String) -> LineError {
-        LineError::Invalid(why)
+impl<T: Into<Invalid>> From<T> for LineError {
+    fn from(why: T) -> LineError {
+        LineError::Invalid(why.into().into())
     }
 }
 
@@ -133,43 +135,43 @@ pub(crate) fn parse_history(line: &str) -> Result<History, LineError> {
     Ok(History { id, events, content })
 }
 
-pub(crate) fn parse_id(object: &Map<String, Value>) -> Result<&Value, String> {
+pub(crate) fn parse_id(object: &Map<String, Value>) -> Result<&Value, Invalid> {
     Ok(match object.get("id") {
         Some(id @ (Value::String(_) | Value::Number(_))) => id,
-        Some(_) => return Err("`id` is neither a string nor a number".to_string()),
-        None => return Err("`id` is missing".to_string()),
+        Some(_) => return Err("`id` is neither a string nor a number".into()),
+        None => return Err("`id` is missing".into()),
     })
 }
 
-pub(crate) fn parse_nil_is_absent(line: &Map<String, Value>) -> Result<bool, String> {
+pub(crate) fn parse_nil_is_absent(line: &Map<String, Value>) -> Result<bool, Invalid> {
     Ok(match line.get("nil_read") {
         None | Some(Value::Null) => true,
         Some(Value::String(word)) if word == "absent" => true,
         Some(Value::String(word)) if word == "any" => false,
         Some(other) => {
-            return Err(format!("`nil_read` is {other}; expected \"absent\" or \"any\""));
+            return Err(invalid!("`nil_read` is {other}; expected \"absent\" or \"any\""));
         }
     })
 }
 
-pub(crate) fn get_ops_array(line: &Map<String, Value>) -> Result<&[Value], String> {
+pub(crate) fn get_ops_array(line: &Map<String, Value>) -> Result<&[Value], Invalid> {
     Ok(match line.get("ops") {
         Some(Value::Array(ops)) if ops.len() <= MAX_HISTORY_OPS => ops,
         Some(Value::Array(ops)) => {
-            return Err(format!("{} ops; the maximum is {MAX_HISTORY_OPS}", ops.len()));
+            return Err(invalid!("{} ops; the maximum is {MAX_HISTORY_OPS}", ops.len()));
         }
-        Some(_) => return Err("`ops` is not a list".to_string()),
-        None => return Err("`ops` is missing".to_string()),
+        Some(_) => return Err("`ops` is not a list".into()),
+        None => return Err("`ops` is missing".into()),
     })
 }
 
 /// Checks that the line has the supported format version and no unknown fields.
-pub(crate) fn check_version_and_fields(line: &Map<String, Value>) -> Result<(), String> {
+pub(crate) fn check_version_and_fields(line: &Map<String, Value>) -> Result<(), Invalid> {
     match line.get("format") {
         None => {}
         Some(format) if format.as_u64() == Some(FORMAT_VERSION) => {}
         Some(format) => {
-            return Err(format!(
+            return Err(invalid!(
                 "the history has format {format}, but this version reads format {FORMAT_VERSION}; judge \
                  it with the version that wrote it, or a later one"
             ));
@@ -178,9 +180,11 @@ pub(crate) fn check_version_and_fields(line: &Map<String, Value>) -> Result<(), 
     reject_unknown_fields(line, &TOP_LEVEL_FIELDS)
 }
 
-fn reject_unknown_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), String> {
+fn reject_unknown_fields(object: &Map<String, Value>, fields: &[&str]) -> Result<(), Invalid> {
     match object.keys().find(|name| !fields.contains(&name.as_str())) {
-        Some(name) => Err(format!("unknown field `{name}`; expected one of {}", fields.join(", "))),
+        Some(name) => {
+            Err(invalid!("unknown field `{name}`; expected one of {}", fields.join(", ")))
+        }
         None => Ok(()),
     }
 }
@@ -230,14 +234,14 @@ impl RawOp<'_> {
     }
 }
 
-pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, String> {
-    let Value::Object(op) = op else { return Err("not an object".to_string()) };
+pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, Invalid> {
+    let Value::Object(op) = op else { return Err("not an object".into()) };
     reject_unknown_fields(op, &OP_FIELDS)?;
     let string_field = |name: &str| match op.get(name) {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text.clone())),
         Some(value @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(value.to_string())),
-        Some(_) => Err(format!("`{name}` is neither a string nor a number")),
+        Some(_) => Err(invalid!("`{name}` is neither a string nor a number")),
     };
     let id = parse_id(op)?;
     let position = |name: &str| match op.get(name) {
@@ -253,22 +257,22 @@ pub(crate) fn parse_raw_op(op: &Value) -> Result<RawOp<'_>, String> {
     let call = position("call")?.ok_or("`call` is missing")?;
     let ret = position("ret")?;
     if let Some(ret) = ret.filter(|ret| *ret <= call) {
-        return Err(format!("`ret` ({ret}) must be greater than `call` ({call})"));
+        return Err(invalid!("`ret` ({ret}) must be greater than `call` ({call})"));
     }
     let status = match (op.get("status").and_then(Value::as_str), ret) {
         (Some("ok"), Some(_)) => Status::Ok,
         (Some("fail"), _) => Status::Fail,
         (Some("ok" | "unknown"), _) => Status::Unknown,
         (Some(other), _) => {
-            return Err(format!("unknown status `{other}`; expected ok, fail or unknown"));
+            return Err(invalid!("unknown status `{other}`; expected ok, fail or unknown"));
         }
-        (None, _) => return Err("`status` is missing or not a string".to_string()),
+        (None, _) => return Err("`status` is missing or not a string".into()),
     };
     let f = op.get("f").and_then(Value::as_str).ok_or("`f` is missing or not a string")?;
     let input = match op.get("in") {
         None | Some(Value::Null) => &[][..],
         Some(Value::Array(input)) => &input[..],
-        Some(_) => return Err("`in` is not a list".to_string()),
+        Some(_) => return Err("`in` is not a list".into()),
     };
     let output = op.get("out").unwrap_or(&Value::Null);
     let client = string_field("client")?;
@@ -292,7 +296,7 @@ struct OpInterpreter {
 }
 
 impl OpInterpreter {
-    fn build_history_ops(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<HistoryOps, String> {
+    fn build_history_ops(&self, init: &Value, ops: &[RawOp<'_>]) -> Result<HistoryOps, Invalid> {
         if self.data_model == JsonlModel::Kafka {
             return Ok(HistoryOps::Kafka(self.parse_kafka_ops(ops)?));
         }
@@ -312,7 +316,7 @@ impl OpInterpreter {
         Ok(HistoryOps::Parts(parts.into_values().collect()))
     }
 
-    fn initial_value(&self, init: &Value, key: Option<&str>) -> Result<Datum, String> {
+    fn initial_value(&self, init: &Value, key: Option<&str>) -> Result<Datum, Invalid> {
         let init = match (init, key) {
             (Value::Object(keys), Some(key)) => keys.get(key).unwrap_or(&Value::Null),
             (init, _) => init,
@@ -321,7 +325,7 @@ impl OpInterpreter {
             (JsonlModel::Log, Value::Null) => Ok(Datum::List(Vec::new())),
             (JsonlModel::Log, Value::Array(_)) => Ok(Datum::of(init)),
             (JsonlModel::Log, other) => {
-                Err(format!("`init` is {other}; the initial value of a log must be a list"))
+                Err(invalid!("`init` is {other}; the initial value of a log must be a list"))
             }
             (_, init) => Ok(Datum::of(init)),
         }
@@ -336,12 +340,12 @@ impl OpInterpreter {
         op.input.try_into().map_err(|_| format!("`{}` takes {N} values in `in`, not {count}", op.f))
     }
 
-    fn unknown_op_error<T>(&self, f: &str) -> Result<T, String> {
+    fn unknown_op_error<T>(&self, f: &str) -> Result<T, Invalid> {
         let all = self.data_model.op_names().join(", ");
-        Err(format!("unknown operation `{f}` for this model; expected one of {all}"))
+        Err(invalid!("unknown operation `{f}` for this model; expected one of {all}"))
     }
 
-    fn parse_action(&self, op: &RawOp<'_>) -> Result<Action, String> {
+    fn parse_action(&self, op: &RawOp<'_>) -> Result<Action, Invalid> {
         if !self.data_model.op_names().contains(&op.f) {
             return self.unknown_op_error(op.f);
         }
@@ -364,38 +368,41 @@ impl OpInterpreter {
                     Value::Bool(done) => Some(*done),
                     Value::Null => None,
                     _ if !op.is_ok() => None,
-                    other => return Err(format!("a cas must return true or false, not {other}")),
+                    other => return Err(invalid!("a cas must return true or false, not {other}")),
                 };
                 Ok(Action::Cas(Datum::of(old), Datum::of(new), done))
             }
         }
     }
 
-    fn parse_read(&self, op: &RawOp<'_>) -> Result<Action, String> {
+    fn parse_read(&self, op: &RawOp<'_>) -> Result<Action, Invalid> {
         let found = match (self.data_model, op.output) {
             _ if !op.is_ok() => None,
             (_, Value::Null) if !self.nil_is_absent => None,
             (JsonlModel::Log, Value::Null) => Some(Datum::List(Vec::new())),
             (JsonlModel::Log, Value::Array(_)) => Some(Datum::of(op.output)),
             (JsonlModel::Log, other) => {
-                return Err(format!("a log read must return a list, not {other}"));
+                return Err(invalid!("a log read must return a list, not {other}"));
             }
             (_, out) => Some(Datum::of(out)),
         };
         Ok(Action::Read(found))
     }
 
-    fn parse_append_position(&self, op: &RawOp<'_>) -> Result<Option<u64>, String> {
+    fn parse_append_position(&self, op: &RawOp<'_>) -> Result<Option<u64>, Invalid> {
         if self.data_model != JsonlModel::Log || !op.is_ok() || op.output.is_null() {
             return Ok(None);
         }
         let position = op.output.as_u64().map(Some);
-        position.ok_or(format!("an append must return a non-negative position, not {}", op.output))
+        position.ok_or(util::invalid!(
+            "an append must return a non-negative position, not {}",
+            op.output
+        ))
     }
 
     /// Parses Kafka operations. If keys are topics, each partition name is prefixed with its topic.
-    fn parse_kafka_ops(&self, ops: &[RawOp<'_>]) -> Result<Vec<KafkaOp>, String> {
-        let read = |(i, op)| self.parse_kafka_op(op).map_err(|why| format!("op {}: {why}", i + 1));
+    fn parse_kafka_ops(&self, ops: &[RawOp<'_>]) -> Result<Vec<KafkaOp>, Invalid> {
+        let read = |(i, op)| self.parse_kafka_op(op).map_err(|why| invalid!("op {}: {why}", i + 1));
         let mut read: Vec<KafkaOp> = ops.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         let named = |keyed: bool| {
             let those = ops.iter().zip(&read).filter(|(op, _)| op.key.is_some() == keyed);
@@ -409,7 +416,7 @@ impl OpInterpreter {
         Ok(read)
     }
 
-    fn parse_kafka_op(&self, op: &RawOp<'_>) -> Result<KafkaOp, String> {
+    fn parse_kafka_op(&self, op: &RawOp<'_>) -> Result<KafkaOp, Invalid> {
         let action = match op.f {
             "send" => {
                 let [partition, value] = self.exact_arguments(op)?;
@@ -430,23 +437,24 @@ impl OpInterpreter {
     }
 }
 
-fn parse_kafka_partition(value: &Value) -> Result<String, String> {
+fn parse_kafka_partition(value: &Value) -> Result<String, Invalid> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(n) => Ok(n.to_string()),
-        other => Err(format!("invalid partition {other}; expected a string or a number")),
+        other => Err(invalid!("invalid partition {other}; expected a string or a number")),
     }
 }
 
 /// Parses a non-negative integer offset.
-fn parse_offset(value: &Value) -> Result<i64, String> {
+fn parse_offset(value: &Value) -> Result<i64, Invalid> {
     let offset = value.as_i64().filter(|offset| *offset >= 0);
-    offset
-        .ok_or(format!("invalid offset {value}; expected a non-negative integer, or null for none"))
+    offset.ok_or(util::invalid!(
+        "invalid offset {value}; expected a non-negative integer, or null for none"
+    ))
 }
 
-fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, String> {
-    let wrong = || "a poll must return a list of [partition, offset, value]".to_string();
+fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, Invalid> {
+    let wrong = || "a poll must return a list of [partition, offset, value]".into();
     match op.output {
         Value::Null => Ok(Vec::new()),
         Value::Array(records) => {
@@ -458,6 +466,6 @@ fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, Str
             };
             records.iter().map(record).collect()
         }
-        _ => Err(wrong()),
+        _ => Err(wrong().into()),
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use host::Mutex;
 use host::program::ReadinessEvent;
+use util::{Invalid, invalid};
 
 use crate::Program;
 use crate::abi::{Signal, WaitStatus};
@@ -110,7 +111,7 @@ impl CommandProbe {
             failure_count += u64::from(counts);
             if counts && failure_count == self.timing.ready_retries {
                 note_failure(machine, &why);
-                host.emit(ReadinessEvent::Unhealthy { why });
+                host.emit(ReadinessEvent::Unhealthy { why: why.into() });
             }
         }
     }
@@ -132,7 +133,7 @@ impl CommandProbe {
     }
 
     /// Runs the command once. Its output goes only to the log, so that no pattern matches it.
-    async fn run(&self, machine: &Rc<Machine>) -> Result<(), String> {
+    async fn run(&self, machine: &Rc<Machine>) -> Result<(), Invalid> {
         let last_line = Arc::new(Mutex::new(String::new()));
         let shared = last_line.clone();
         let listener = Arc::new(move |line: OutputLine<'_>| {
@@ -140,14 +141,16 @@ impl CommandProbe {
             true
         });
         let process = spawn::start_process(machine, &self.program, Some(listener))
-            .map_err(|error| format!("cannot run: {error}"))?;
+            .map_err(|error| invalid!("cannot run: {error}"))?;
         machine.host.clock().timeout(self.timeout, process.exited()).await;
         let status = process.exit_status.get();
         exit::exit_process(machine, &process, WaitStatus::Killed(Signal::SIGKILL));
         match status {
             Some(WaitStatus::Exited(0)) => Ok(()),
-            Some(status) => Err(format!("exited with {}{}", status.shell_code(), last_line.lock())),
-            None => Err(format!(
+            Some(status) => {
+                Err(invalid!("exited with {}{}", status.shell_code(), last_line.lock()))
+            }
+            None => Err(invalid!(
                 "timed out after {} (`ready_timeout`)",
                 host::unit::show_duration(self.timeout)
             )),

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use object::read::elf::{Dyn, FileHeader, ProgramHeader};
 use object::{Architecture, Object, ObjectSection, ObjectSymbol, ReadRef, SectionKind, elf};
+use util::{Invalid, invalid};
 
 use crate::abi::structs::FromUser;
 use crate::launch::{Shebang, find_executable};
@@ -59,11 +60,11 @@ pub struct Report {
 
 /// Reads the ELF file that runs for `path`, which for a script is its interpreter. Commands are
 /// looked up as from `directory`. The error says why the program cannot run.
-pub fn read_executable(path: &Path, directory: &Path) -> Result<(PathBuf, Vec<u8>), String> {
+pub fn read_executable(path: &Path, directory: &Path) -> Result<(PathBuf, Vec<u8>), Invalid> {
     let mut path = path.to_path_buf();
     for _ in 0..INTERPRETER_DEPTH_MAX {
         let shown = path.display();
-        let bytes = std::fs::read(&path).map_err(|error| format!("{shown}: {error}"))?;
+        let bytes = std::fs::read(&path).map_err(|error| invalid!("{shown}: {error}"))?;
         if !bytes.starts_with(b"#!") {
             check_architecture(&path, &bytes)?;
             return Ok((path, bytes));
@@ -73,22 +74,22 @@ pub fn read_executable(path: &Path, directory: &Path) -> Result<(PathBuf, Vec<u8
         if shebang.interpreter.ends_with('\r')
             || shebang.argument.as_ref().is_some_and(|word| word.ends_with('\r'))
         {
-            return Err(format!("{shown} has Windows line endings, which break its `#!` line"));
+            return Err(invalid!("{shown} has Windows line endings, which break its `#!` line"));
         }
         path = find_executable(shebang.command(), directory)
-            .map_err(|why| format!("{shown}: {why}"))?;
+            .map_err(|why| invalid!("{shown}: {why}"))?;
     }
-    Err(format!("the `#!` lines that lead to {} form a loop", path.display()))
+    Err(invalid!("the `#!` lines that lead to {} form a loop", path.display()))
 }
 
-fn check_architecture(path: &Path, bytes: &[u8]) -> Result<(), String> {
+fn check_architecture(path: &Path, bytes: &[u8]) -> Result<(), Invalid> {
     let shown = path.display();
     let file = object::File::parse(bytes);
     let file =
-        file.map_err(|_| format!("{shown} is neither a Linux executable nor a script with `#!`"))?;
+        file.map_err(|_| invalid!("{shown} is neither a Linux executable nor a script with `#!`"))?;
     if file.architecture() != Architecture::X86_64 {
         let other = format!("{:?}", file.architecture()).to_lowercase();
-        return Err(format!("{shown} is built for {other}; only x86_64 programs are supported"));
+        return Err(invalid!("{shown} is built for {other}; only x86_64 programs are supported"));
     }
     Ok(())
 }
@@ -115,7 +116,7 @@ pub fn replay_risks(report: &Report) -> Vec<String> {
 }
 
 /// Scans a program and its libraries for unsupported syscalls.
-pub fn inspect(program: &Path) -> Result<Report, String> {
+pub fn inspect(program: &Path) -> Result<Report, Invalid> {
     let is_unsupported = |number: &u64| table::support(*number).is_none();
     let directory = std::env::current_dir().unwrap_or_default();
     let mut report = Report::default();
@@ -134,7 +135,7 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
             let found =
                 candidates.map(|directory| directory.join(&name)).find(|file| file.exists());
             let found = found.ok_or_else(|| {
-                format!("{} needs the library {name}, which was not found", path.display())
+                invalid!("{} needs the library {name}, which was not found", path.display())
             })?;
             unscanned.push(read_executable(&found.canonicalize().unwrap_or(found), &directory)?);
         }
@@ -173,7 +174,7 @@ pub fn inspect(program: &Path) -> Result<Report, String> {
 pub(crate) fn dependencies<'a>(
     path: &Path,
     bytes: impl ReadRef<'a>,
-) -> Result<(Vec<String>, Vec<PathBuf>), String> {
+) -> Result<(Vec<String>, Vec<PathBuf>), Invalid> {
     let invalid = |error: object::Error| format!("{}: {error}", path.display());
     let header = elf::FileHeader64::<object::Endianness>::parse(bytes).map_err(invalid)?;
     let endian = header.endian().map_err(invalid)?;
@@ -233,7 +234,7 @@ struct CLibrary<'a> {
 }
 
 impl<'a> CLibrary<'a> {
-    fn parse(bytes: &'a [u8]) -> Result<CLibrary<'a>, String> {
+    fn parse(bytes: &'a [u8]) -> Result<CLibrary<'a>, Invalid> {
         let file = object::File::parse(bytes).map_err(|error| error.to_string())?;
         let code = file.sections().filter(|section| section.kind() == SectionKind::Text);
         let code =

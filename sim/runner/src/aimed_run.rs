@@ -7,6 +7,7 @@ use host::settings::Setting;
 use seed::aim::Aim;
 use seed::scenario::Scenario;
 use serde::{Deserialize, Serialize};
+use util::{Invalid, invalid};
 
 use crate::seeds::parse_seed;
 
@@ -25,11 +26,11 @@ pub struct AimedRun {
 
 impl AimedRun {
     /// Parses `SEED/AIM`.
-    pub fn parse(text: &str) -> Result<AimedRun, String> {
+    pub fn parse(text: &str) -> Result<AimedRun, Invalid> {
         let (seed, aim) = text.trim().split_once('/').unwrap_or((text, ""));
         let run = AimedRun { seed: parse_seed(seed)?, aim: Aim::parse(aim, "")? };
         if run.aim.steps.is_empty() {
-            return Err(format!(
+            return Err(invalid!(
                 "`{text}` has no aim; copy the whole value that the search printed"
             ));
         }
@@ -78,6 +79,6 @@ impl TryFrom<String> for AimedRun {
     type Error = String;
 
     fn try_from(text: String) -> Result<AimedRun, String> {
-        AimedRun::parse(&text)
+        Ok(AimedRun::parse(&text)?)
     }
 }

@@ -8,6 +8,7 @@ use config::doc::{SettingsReader, TomlDoc};
 use seed::branch::Branch;
 use seed::plan::ExpectedOutcome;
 use util::shell::shell_quote;
+use util::{Invalid, invalid};
 
 use crate::error::Error;
 
@@ -125,12 +126,12 @@ impl RunOverrides {
 }
 
 /// Parses the `KEY=VALUE` argument of `--set`.
-pub fn parse_setting(text: &str) -> Result<(String, String), String> {
+pub fn parse_setting(text: &str) -> Result<(String, String), Invalid> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_string(), value.trim().to_string()))
         }
-        _ => Err(format!(
+        _ => Err(invalid!(
             "expected KEY=VALUE, found `{text}`; if it is a name, put it before `--set`"
         )),
     }

@@ -3,12 +3,13 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use host::Wall;
+use util::{Invalid, invalid};
 
 /// Returns the date of `SOURCE_DATE_EPOCH` if it is set, or else the current date, as `YYYY-MM-DD`.
-pub fn today() -> Result<String, String> {
+pub fn today() -> Result<String, Invalid> {
     let seconds = match std::env::var("SOURCE_DATE_EPOCH") {
         Ok(text) => text.parse().map_err(|_| {
-            format!("SOURCE_DATE_EPOCH: `{text}` is not a number of seconds since 1970")
+            invalid!("SOURCE_DATE_EPOCH: `{text}` is not a number of seconds since 1970")
         })?,
         Err(_) => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_secs()),
     };

@@ -32,6 +32,7 @@ pub use incidents::IncidentEntry;
 use seed::registry::{EmbeddedFile, Registry, unknown_name_error};
 use seed::scenario::{FULL_SCALE_TABLE, Scenario};
 use suites::SUITES_DIR;
+use util::Invalid;
 
 use crate::builder::{Table, join_words};
 
@@ -596,12 +597,12 @@ pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
 }
 
 /// Like [`full_set_key`], with the reason why there is none.
-pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, String> {
+pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, Invalid> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
-    resolve_set_key(key, &known).map_err(|error| match error {
+    Ok(resolve_set_key(key, &known).map_err(|error| match error {
         ScenarioError::UnknownKey { text, .. } | ScenarioError::AmbiguousKey { text, .. } => text,
         _ => unreachable!("resolving a key reads no file"),
-    })
+    })?)
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use host::settings::Setting;
 use seed::scenario::Scenario;
 use seed::scenario::date::StartDate;
 use serde::Serialize;
+use util::{Invalid, invalid};
 
 use crate::costs::COSTS_KEY;
 use crate::error::Error;
@@ -176,13 +177,13 @@ impl RunProvenance {
     }
 
     /// Parses a [`to_recorded_by_arg`](RunProvenance::to_recorded_by_arg).
-    pub fn parse(token: &str) -> Result<RunProvenance, String> {
+    pub fn parse(token: &str) -> Result<RunProvenance, Invalid> {
         let (hashes, inputs) = token.split_once(',').unwrap_or((token, ""));
         let hashes: Vec<String> = hashes.split(':').map(str::to_string).collect();
         let (Ok([version, build, scenario]), Some(inputs)) =
             (<[String; 3]>::try_from(hashes), parse_inputs(inputs))
         else {
-            return Err(format!(
+            return Err(invalid!(
                 "expected VERSION:BUILD:SCENARIO_HASH[,NAME=VALUE]..., found `{token}`"
             ));
         };

@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use seed::registry::unknown_name_error;
+use util::{Invalid, invalid};
 
 /// The maximum number of shards.
 const SHARDS_MAX: u64 = 10_000;
@@ -72,15 +73,15 @@ impl SeedSet {
 
     /// Parses a seed list, and returns the seeds for `scenario` that belong to `shard`. Each line
     /// has a seed, optionally followed by a scenario name. Errors start with the line number.
-    pub fn parse_list(text: &str, scenario: &str, shard: Shard) -> Result<SeedSet, String> {
+    pub fn parse_list(text: &str, scenario: &str, shard: Shard) -> Result<SeedSet, Invalid> {
         let mut all = BTreeSet::new();
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
             let Some(seed) = words.next() else { continue };
-            let seed = self::parse_seed(seed).map_err(|why| format!("{number}: {why}"))?;
+            let seed = self::parse_seed(seed).map_err(|why| invalid!("{number}: {why}"))?;
             let name = words.next();
             if seed == u64::MAX || name.is_some_and(|name| name.parse::<u64>().is_ok()) {
-                return Err(format!(
+                return Err(invalid!(
                     "{number}: expected one seed per line, with a value below {}",
                     u64::MAX
                 ));
@@ -128,7 +129,7 @@ pub fn check_seed_list_scenarios(
     text: &str,
     swept: &[String],
     known: &[String],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Invalid> {
     let mut any_swept = false;
     let mut others = Vec::new();
     for (number, line) in (1u64..).zip(text.lines()) {
@@ -145,7 +146,7 @@ pub fn check_seed_list_scenarios(
         format!("{number}: {}", unknown_name_error("scenario", name, names))
     });
     match (misspelt, others.first()) {
-        (Some(misspelt), _) if !any_swept => Err(misspelt),
+        (Some(misspelt), _) if !any_swept => Err(misspelt.into()),
         (None, Some((number, name))) if !any_swept => Ok(Some(format!(
             "{number}: this seed is for `{name}`, and the list has no seed for `{}`; use `sweep \
              all` to run all listed seeds",
@@ -156,19 +157,19 @@ pub fn check_seed_list_scenarios(
 }
 
 /// Returns the given seed, or else `MADSIM_TEST_SEED`, or else 0.
-pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, String> {
+pub(crate) fn seed_or_default(given: Option<u64>) -> Result<u64, Invalid> {
     match (given, std::env::var("MADSIM_TEST_SEED")) {
         (Some(seed), _) => Ok(seed),
-        (None, Ok(text)) => parse_seed(&text).map_err(|why| format!("MADSIM_TEST_SEED: {why}")),
+        (None, Ok(text)) => parse_seed(&text).map_err(|why| invalid!("MADSIM_TEST_SEED: {why}")),
         (None, Err(_)) => Ok(0),
     }
 }
 
 /// Parses `7` or `0x1f`.
-pub fn parse_seed(text: &str) -> Result<u64, String> {
+pub fn parse_seed(text: &str) -> Result<u64, Invalid> {
     let text = text.trim();
     if text.contains('/') {
-        return Err(format!(
+        return Err(invalid!(
             "`{text}` is not a seed; copy the whole `SEED/AIM` that the search printed"
         ));
     }
@@ -178,24 +179,24 @@ pub fn parse_seed(text: &str) -> Result<u64, String> {
         None => clean.parse(),
     };
     parsed
-        .map_err(|_| format!("`{text}` is not a seed; expected an integer from 0 to {}", u64::MAX))
+        .map_err(|_| invalid!("`{text}` is not a seed; expected an integer from 0 to {}", u64::MAX))
 }
 
 /// Parses `A..B`, half-open.
-pub fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
+pub fn parse_seed_range(text: &str) -> Result<Range<u64>, Invalid> {
     let Some((from, to)) = text.split_once("..") else {
-        return Err(format!("`{text}` is not a range of seeds; expected A..B, such as 0..200"));
+        return Err(invalid!("`{text}` is not a range of seeds; expected A..B, such as 0..200"));
     };
     if to.starts_with('=') {
         return Err(
             "inclusive seed ranges are not supported; use the half-open A..B, which excludes B"
-                .to_string(),
+                .into(),
         );
     }
     let from = parse_seed(from)?;
     let to = parse_seed(to)?;
     if from >= to {
-        return Err(format!(
+        return Err(invalid!(
             "the seed range {from}..{to} is empty; the end must be greater than the start"
         ));
     }
@@ -203,16 +204,20 @@ pub fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Parses `1/4`.
-pub fn parse_shard(text: &str) -> Result<Shard, String> {
+pub fn parse_shard(text: &str) -> Result<Shard, Invalid> {
     let invalid =
         || format!("`{text}` is not a shard; expected I/N with I from 1 to N, such as 1/4");
     let (number, of) = text.split_once('/').ok_or_else(invalid)?;
     let number: u64 = number.trim().parse().map_err(|_| invalid())?;
     let of: u64 = of.trim().parse().map_err(|_| invalid())?;
     if of > SHARDS_MAX {
-        return Err(format!("too many shards: {of}; the maximum is {SHARDS_MAX}"));
+        return Err(invalid!("too many shards: {of}; the maximum is {SHARDS_MAX}"));
     }
-    if number == 0 || number > of { Err(invalid()) } else { Ok(Shard { number, shard_count: of }) }
+    if number == 0 || number > of {
+        Err(invalid().into())
+    } else {
+        Ok(Shard { number, shard_count: of })
+    }
 }
 
 #[cfg(test)]
@@ -251,7 +256,7 @@ mod tests {
         assert_eq!(check("3 swarm\n4 tiny\n"), Ok(None));
         assert_eq!(check("3 swarm\n4\n"), Ok(None));
         let misspelt = "2: unknown scenario `tniy`; did you mean `tiny`?".to_string();
-        assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone()));
+        assert_eq!(check("3 swarm\n5 tniy\n"), Err(misspelt.clone().into()));
         assert_eq!(check("3 tiny\n5 tniy\n"), Ok(Some(misspelt)));
         assert!(check("\n3 swarm\n").unwrap().unwrap().starts_with("2: this seed is for `swarm`"));
     }

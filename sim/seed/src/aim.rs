@@ -14,6 +14,7 @@ use host::Rng;
 use host::settings::Setting;
 use host::unit::{Ratio, parse_ratio};
 use record::site::SiteId;
+use util::{Invalid, invalid};
 
 use crate::Time;
 use crate::fault::properties::Onset;
@@ -74,7 +75,7 @@ impl Aim {
         swarm: &Swarm,
         streams: &RandomStreams,
         first_entry: usize,
-    ) -> Result<Vec<PlannedFault>, String> {
+    ) -> Result<Vec<PlannedFault>, Invalid> {
         let mut drawn = Vec::new();
         for step in &self.steps {
             let leading_entry = first_entry + drawn.len();
@@ -137,13 +138,13 @@ fn choose_entry<'a>(
     entries: &[&'a FaultSpec],
     kind: &str,
     rng: &mut Rng,
-) -> Result<&'a FaultSpec, String> {
+) -> Result<&'a FaultSpec, Invalid> {
     let mut candidates: Vec<_> = entries.iter().copied().filter(|it| it.kind == kind).collect();
     if candidates.iter().any(|entry| targets_any_one_host(entry)) {
         candidates.retain(|entry| targets_any_one_host(entry));
     }
     if candidates.is_empty() {
-        return Err(format!(
+        return Err(invalid!(
             "`aim` has the fault `{kind}`, which a search of this scenario never adds"
         ));
     }

@@ -15,6 +15,7 @@ use std::fmt;
 use std::time::Duration;
 
 use host::unit::{parse_instant, show_duration};
+use util::Invalid;
 
 use crate::Time;
 
@@ -30,7 +31,7 @@ pub struct Branch {
 
 impl Branch {
     /// Parses `TIME:NUMBER`, such as `1.25s:3`. The time may be copied from a timeline.
-    pub fn parse(text: &str) -> Result<Branch, String> {
+    pub fn parse(text: &str) -> Result<Branch, Invalid> {
         let invalid = || format!("`{text}` is not TIME:NUMBER, such as 1.25s:3");
         let (at, number) = text.split_once(':').ok_or_else(invalid)?;
         let at = parse_instant(at)?;

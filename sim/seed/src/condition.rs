@@ -7,6 +7,7 @@
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
 use host::unit::{parse_duration, parse_size};
+use util::{Invalid, invalid};
 
 use crate::check::{Measure, MetricUnit};
 
@@ -46,14 +47,14 @@ impl MetricCondition {
 
     /// Evaluates the condition. It is false if the metric has no value yet. Fails if the units do
     /// not match.
-    pub(crate) fn holds(&self, metrics: &[Measure]) -> Result<bool, String> {
+    pub(crate) fn holds(&self, metrics: &[Measure]) -> Result<bool, Invalid> {
         let Some(metric) = metrics.iter().find(|m| m.name == self.metric) else {
             return Ok(false);
         };
         let Some(value) = parse_quantity(&self.threshold, metric.unit) else {
             let value = &self.threshold;
             let unit = metric.unit.as_str();
-            return Err(format!(
+            return Err(invalid!(
                 "`{value}` is not a valid value in {unit}; times and sizes need a unit suffix"
             ));
         };
@@ -61,16 +62,16 @@ impl MetricCondition {
     }
 
     /// Rejects a value that is not valid for any metric.
-    pub(crate) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), Invalid> {
         validate_quantity(&self.threshold)
     }
 }
 
 /// Rejects a value that is not valid for any metric.
-pub(crate) fn validate_quantity(value: &str) -> Result<(), String> {
+pub(crate) fn validate_quantity(value: &str) -> Result<(), Invalid> {
     match MetricUnit::ALL.iter().any(|unit| parse_quantity(value, *unit).is_some()) {
         true => Ok(()),
-        false => Err(format!("`{value}` is neither a number nor a quantity")),
+        false => Err(invalid!("`{value}` is neither a number nor a quantity")),
     }
 }
 

@@ -489,7 +489,7 @@ impl Engine {
         self.next_condition_check_at =
             if any_waiting == Ok(true) { now + interval } else { Time::MAX };
         if let Err(why) = any_waiting {
-            self.abort_with_scenario_error(why);
+            self.abort_with_scenario_error(why.into());
         }
     }
 

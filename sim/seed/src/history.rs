@@ -20,6 +20,7 @@ use idle::IdleMeter;
 use record::event::{ClientEvent, KernelEvent, OpOutcome};
 use record::evidence::ViolationKind;
 use record::verdict::{Excuse, RunTraceLine, Violation};
+use util::{Invalid, invalid};
 
 use crate::Time;
 use crate::check::{
@@ -559,7 +560,7 @@ impl History {
 
     /// Fires the planned faults whose metric condition holds now. Returns whether any others are
     /// still waiting for their condition.
-    pub(crate) fn fire_conditional_faults(&mut self, world: &mut World) -> Result<bool, String> {
+    pub(crate) fn fire_conditional_faults(&mut self, world: &mut World) -> Result<bool, Invalid> {
         let conditions = self.triggers.iter_mut().filter_map(|(source, countdown)| match source {
             TriggerSource::Metric(condition) if countdown.left > 0 => Some((condition, countdown)),
             _ => None,
@@ -575,7 +576,7 @@ impl History {
         for (condition, Countdown { plan_entry, left, after, .. }) in waiting {
             if condition
                 .holds(&metrics)
-                .map_err(|why| format!("when = \"{}\": {why}", condition.text))?
+                .map_err(|why| invalid!("when = \"{}\": {why}", condition.text))?
             {
                 *left = 0;
                 let begin = EngineEvent::FaultBegin { plan_entry: *plan_entry, trigger_host: None };

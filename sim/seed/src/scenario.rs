@@ -38,6 +38,7 @@ use host::unit::Ratio;
 use names::{Choices, Names};
 use settings::{CommonNodeSettings, pick_values};
 use tables::{ComputationSetting, ShowsSection, read_listed, read_optional};
+use util::{Invalid, invalid};
 
 use crate::check::{CheckSettings, FinalFault, Measure};
 use crate::claims::Claims;
@@ -94,7 +95,7 @@ pub enum Symptom {
 }
 
 impl Symptom {
-    fn parse(text: &str) -> Result<Symptom, String> {
+    fn parse(text: &str) -> Result<Symptom, Invalid> {
         if let Some(rest) = text.strip_prefix("violates(") {
             let check = rest.strip_suffix(')').ok_or("missing `)`; write \"violates(CHECK)\"")?;
             return Ok(Symptom::Violates(check.trim().to_string()));
@@ -103,7 +104,7 @@ impl Symptom {
             let text = format!(
                 "`{text}` is not a symptom; write \"NAME >= VALUE\" or \"violates(CHECK)\""
             );
-            return Err(text);
+            return Err(text.into());
         };
         validate_quantity(value)?;
         Ok(Symptom::Measured { name: name.to_string(), compare, value: value.to_string() })
@@ -111,9 +112,9 @@ impl Symptom {
 
     /// Returns whether the metric satisfies the comparison, or an error if `value` has the wrong
     /// unit.
-    pub fn holds(compare: Compare, value: &str, metric: &Measure) -> Result<bool, String> {
+    pub fn holds(compare: Compare, value: &str, metric: &Measure) -> Result<bool, Invalid> {
         let threshold = parse_quantity(value, metric.unit).ok_or_else(|| {
-            format!("`{value}` does not match the metric's unit ({})", metric.unit.as_str())
+            invalid!("`{value}` does not match the metric's unit ({})", metric.unit.as_str())
         })?;
         Ok(match compare {
             Compare::AtLeast => metric.value >= threshold,
@@ -407,12 +408,12 @@ impl Scenario {
         &self,
         registry: &Registry,
         streams: &RandomStreams,
-    ) -> Result<BootFn, String> {
+    ) -> Result<BootFn, Invalid> {
         let definition =
             registry.node(&self.cluster.node.0).expect("the node was validated with the scenario");
         definition
             .make(&self.config_of_seed(streams))
-            .map_err(|(key, why)| format!("cluster.config.{key}: {why}"))
+            .map_err(|(key, why)| invalid!("cluster.config.{key}: {why}"))
     }
 }
 

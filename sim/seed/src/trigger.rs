@@ -6,6 +6,7 @@ use std::fmt;
 use host::settings::{Setting, SettingField};
 use host::{Event, LinePattern};
 use record::site::SiteId;
+use util::{Invalid, invalid};
 
 use crate::condition::MetricCondition;
 use crate::spelling::{unknown_name_error, unknown_name_hint};
@@ -40,7 +41,7 @@ pub enum TriggerSource {
 pub(crate) struct SourceKey {
     pub field: SettingField,
     /// Takes the value, and the names of all events.
-    pub parse: fn(&str, &[&str]) -> Result<TriggerSource, String>,
+    pub parse: fn(&str, &[&str]) -> Result<TriggerSource, Invalid>,
 }
 
 pub(crate) const fn field(
@@ -68,7 +69,7 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
             "Instead of `event`: a regular expression. Each line of a server's output that it \
              matches is an occurrence.",
         ),
-        parse: |text, _| TriggerSource::printed(text),
+        parse: |text, _| Ok(TriggerSource::printed(text)?),
     },
     SourceKey {
         field: field(
@@ -78,19 +79,19 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
              another, in which unprintable bytes are spaces. It occurs on the sender, when the \
              request has arrived and has no reply yet. `.` matches any request.",
         ),
-        parse: |text, _| nonempty_pattern(text).map(TriggerSource::Request),
+        parse: |text, _| Ok(nonempty_pattern(text).map(TriggerSource::Request)?),
     },
 ];
 
-fn parse_event(name: &str, events: &[&str]) -> Result<TriggerSource, String> {
+fn parse_event(name: &str, events: &[&str]) -> Result<TriggerSource, Invalid> {
     if !events.contains(&name) {
         let hint = unknown_name_hint(name, events.iter().copied());
-        return Err(format!("unknown event `{name}`{hint}"));
+        return Err(invalid!("unknown event `{name}`{hint}"));
     }
     Ok(TriggerSource::event(name))
 }
 
-fn nonempty_pattern(text: &str) -> Result<LinePattern, String> {
+fn nonempty_pattern(text: &str) -> Result<LinePattern, Invalid> {
     let pattern = LinePattern::parse(text, "")?;
     if pattern.is_empty() { Err("the pattern is empty".into()) } else { Ok(pattern) }
 }
@@ -101,17 +102,17 @@ impl TriggerSource {
             .map_or_else(|| TriggerSource::Event(name.into()), TriggerSource::Disk)
     }
 
-    pub(crate) fn printed(pattern: &str) -> Result<TriggerSource, String> {
+    pub(crate) fn printed(pattern: &str) -> Result<TriggerSource, Invalid> {
         nonempty_pattern(pattern).map(TriggerSource::Printed)
     }
 
     pub(crate) fn metric(
         condition: MetricCondition,
         metrics: &[(&str, &str)],
-    ) -> Result<TriggerSource, String> {
+    ) -> Result<TriggerSource, Invalid> {
         let metrics = || metrics.iter().map(|(name, _)| *name);
         if !metrics().any(|name| name == condition.metric) {
-            return Err(unknown_name_error("metric", &condition.metric, metrics()));
+            return Err(unknown_name_error("metric", &condition.metric, metrics()).into());
         }
         condition.validate()?;
         Ok(TriggerSource::Metric(condition))

@@ -18,6 +18,7 @@ use programs::{Image, ImageSettings};
 use runner::builder::{Table, Value};
 use runner::error::Error;
 use runner::session::Session;
+use util::Invalid;
 
 use super::paths::ProjectPaths;
 
@@ -101,7 +102,7 @@ impl Application {
     /// Reports the problems of all services together.
     fn for_each_service<T>(
         &self,
-        step: impl Fn(&Application, &Service) -> Result<T, String>,
+        step: impl Fn(&Application, &Service) -> Result<T, Invalid>,
     ) -> Result<BTreeMap<String, T>, Error> {
         let mut results = BTreeMap::new();
         let mut problems = Vec::new();
@@ -131,7 +132,7 @@ impl Application {
         }
     }
 
-    fn open_image(&self, service: &Service) -> Result<Arc<Image>, String> {
+    fn open_image(&self, service: &Service) -> Result<Arc<Image>, Invalid> {
         self.image_settings(service).open_image(&self.project.directory)
     }
 
@@ -145,7 +146,9 @@ impl Application {
         self.volumes = mounts::settings(&self.project, images, &self.previous_images);
         self.images = images.clone();
         let has_commands = self.for_each_service(|application, service| {
-            application.image_settings(service).has_test_commands(&application.project.directory)
+            Ok(application
+                .image_settings(service)
+                .has_test_commands(&application.project.directory)?)
         })?;
         self.test_services = has_commands.into_iter().filter(|it| it.1).map(|it| it.0).collect();
         let servers = self.project.services.iter().filter(|it| !self.is_test_client(it));

@@ -8,6 +8,7 @@
 
 use seed::Time;
 use seed::check::MetricUnit;
+use util::{Invalid, invalid};
 
 /// A second in nanoseconds.
 const NANOS_PER_SECOND: f64 = 1e9;
@@ -38,14 +39,14 @@ pub type RawMetric = (u64, MetricUnit);
 
 impl Column {
     /// Parses `METRIC`, `METRIC / hour` or `METRIC / second`.
-    pub fn parse(name: &str, text: &str) -> Result<Column, String> {
+    pub fn parse(name: &str, text: &str) -> Result<Column, Invalid> {
         let (metric, per) = match text.split_once('/') {
             None => (text.trim(), None),
             Some((metric, per)) => match per.trim() {
                 "hour" => (metric.trim(), Some(RateUnit::Hour)),
                 "second" => (metric.trim(), Some(RateUnit::Second)),
                 other => {
-                    return Err(format!("unknown rate `/ {other}`; use `/ hour` or `/ second`"));
+                    return Err(invalid!("unknown rate `/ {other}`; use `/ hour` or `/ second`"));
                 }
             },
         };

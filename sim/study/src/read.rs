@@ -14,6 +14,7 @@ use runner::library::{Library, LoadError, prefer_sibling_file};
 use seed::check::MetricUnit;
 use seed::registry::Registry;
 use seed::scenario::Compare;
+use util::{Invalid, invalid};
 
 use super::column::Column;
 use super::definition::{Constraint, HeatMapSpec, RecommendationRule, Study};
@@ -132,11 +133,11 @@ fn key_location(doc: &TomlDoc, key: &str) -> String {
     doc.get(key).map_or(String::new(), |item| item.place.clone())
 }
 
-fn parse_seed_range(text: &str) -> Result<Range<u64>, String> {
+fn parse_seed_range(text: &str) -> Result<Range<u64>, Invalid> {
     let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
     match text.split_once("..").map(|(a, b)| (number(a), number(b))) {
         Some((Some(a), Some(b))) if a < b => Ok(a..b),
-        _ => Err(format!("`{text}` is not a range of seeds; write, for example, \"0..20\"")),
+        _ => Err(invalid!("`{text}` is not a range of seeds; write, for example, \"0..20\"")),
     }
 }
 

@@ -10,6 +10,7 @@ use config::doc::TomlDoc;
 use runner::error::Error;
 use runner::session::{Session, require_known_name};
 use seed::scenario::Compare;
+use util::{Invalid, invalid};
 
 use super::column::Column;
 use super::definition::Study;
@@ -168,16 +169,16 @@ impl StudySpec {
 }
 
 /// Replaces the bound of the constraint on the column `name`.
-fn set_limit(study: &mut Study, name: &str, text: &str) -> Result<(), String> {
+fn set_limit(study: &mut Study, name: &str, text: &str) -> Result<(), Invalid> {
     let Study { constraints, columns, .. } = study;
     let all: Vec<String> = constraints.iter().map(|c| format!("`{}`", c.text)).collect();
     let mut matching = constraints.iter_mut().filter(|c| columns[c.column].name == name);
     let (Some(constraint), None) = (matching.next(), matching.next()) else {
         let all = if all.is_empty() { "none".to_string() } else { all.join(", ") };
-        return Err(format!("`{name}` must have exactly one constraint; the study has {all}"));
+        return Err(invalid!("`{name}` must have exactly one constraint; the study has {all}"));
     };
     (constraint.bound, constraint.unit) = parse_bound(text)
-        .ok_or_else(|| format!("`{text}` is not a number, a duration or a size"))?;
+        .ok_or_else(|| invalid!("`{text}` is not a number, a duration or a size"))?;
     // An upper limit on a count that had to be 0 is meant as "at most".
     if constraint.compare == Compare::Equal {
         constraint.compare = Compare::AtMost;
@@ -189,12 +190,12 @@ fn set_limit(study: &mut Study, name: &str, text: &str) -> Result<(), String> {
 
 /// Combines every cell with each of `values` for the parameter `name`. Adds the parameter if none
 /// has that name or sets that key. Returns its index.
-fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<usize, String> {
+fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<usize, Invalid> {
     let separator = if values.contains('|') { '|' } else { ',' };
     let values: Vec<String> =
         values.split(separator).map(|value| value.trim().to_string()).collect();
     if values.iter().filter(|v| !v.is_empty()).collect::<BTreeSet<_>>().len() < values.len() {
-        return Err(format!("a value of `{name}` is empty or is listed twice"));
+        return Err(invalid!("a value of `{name}` is empty or is listed twice"));
     }
     let sets_key = |p: &Param| p.keys.iter().any(|k| k == name || k.ends_with(&format!(".{name}")));
     let index =
@@ -229,7 +230,7 @@ fn vary_param(study: &mut Study, name: &str, values: &str) -> Result<usize, Stri
     }
     match study.design.count(&study.params) {
         count if count > CELLS_MAX => {
-            Err(format!("the study would have {count} cells; the limit is {CELLS_MAX}"))
+            Err(invalid!("the study would have {count} cells; the limit is {CELLS_MAX}"))
         }
         _ => Ok(index),
     }

@@ -15,6 +15,7 @@ use runner::stored_text;
 use seed::scenario::Scenario;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use util::{Invalid, invalid};
 
 use super::tally::SweepTally;
 pub use comparison::{BaselineComparison, Regression};
@@ -187,7 +188,7 @@ impl BaselineFile {
     }
 }
 
-fn parse_line(line: &str) -> Result<Baseline, String> {
+fn parse_line(line: &str) -> Result<Baseline, Invalid> {
     // A `Value` of a million seeds would take gigabytes.
     #[derive(Deserialize)]
     struct Header {
@@ -198,12 +199,12 @@ fn parse_line(line: &str) -> Result<Baseline, String> {
     if let Ok(Header { format, .. }) = serde_json::from_str(line)
         && format != FORMAT
     {
-        return Err(format!(
+        return Err(invalid!(
             "unsupported format {format}; this version reads format {FORMAT}, so use a newer version"
         ));
     }
     let baseline: Baseline = serde_json::from_str(line).map_err(|error| {
-        format!("not {}: {error}", if error.is_data() { "a baseline" } else { "JSON" })
+        invalid!("not {}: {error}", if error.is_data() { "a baseline" } else { "JSON" })
     })?;
     if baseline.metrics.values().flatten().any(|(_, value)| *value < 0.0) {
         return Err("a metric is negative".into());

@@ -11,8 +11,6 @@ mod symptom;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-pub(crate) use self::symptom::Symptom;
-pub use super::frequency::Frequency;
 use explain::root_cause::{FailureCause, difference};
 use record::evidence::ViolationKind;
 use runner::error::Error;
@@ -20,6 +18,10 @@ use runner::hash::without_hash;
 use runner::json::to_json_line;
 use runner::stored_text;
 use serde::{Deserialize, Serialize};
+use util::{Invalid, invalid};
+
+pub(crate) use self::symptom::Symptom;
+pub use super::frequency::Frequency;
 
 const FORMAT: u64 = 3;
 /// A sample forgets a failure that it would have shown this often on average. One that is still there
@@ -368,9 +370,9 @@ impl KnownFailures {
     }
 }
 
-fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), String> {
+fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), Invalid> {
     let value: serde_json::Value =
-        serde_json::from_str(line).map_err(|e| format!("not JSON: {e}"))?;
+        serde_json::from_str(line).map_err(|e| invalid!("not JSON: {e}"))?;
     let invalid = |error| format!("not a valid known failure: {error}");
     match value["format"].as_u64() {
         None | Some(1) => Ok((serde_json::from_value(value).map_err(invalid)?, None)),
@@ -378,15 +380,15 @@ fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), Stri
             let mut entry: KnownFailure = serde_json::from_value(value).map_err(invalid)?;
             entry.format = FORMAT;
             if entry.causes.iter().any(|it| it.count == 0 || it.count > u64::from(u32::MAX)) {
-                return Err("the `count` of a cause is out of range".to_string());
+                return Err("the `count` of a cause is out of range".into());
             }
             entry.causes.sort_by(|one, other| one.cause.cmp(&other.cause));
             if entry.frequency.is_some_and(|it| it.failed > it.seeds) {
-                return Err("`frequency` has more failures than seeds".to_string());
+                return Err("`frequency` has more failures than seeds".into());
             }
             Ok((entry.key(), Some(entry)))
         }
-        Some(other) => Err(format!(
+        Some(other) => Err(invalid!(
             "unsupported format {other}; this version reads formats up to {FORMAT}, so use a newer version"
         )),
     }

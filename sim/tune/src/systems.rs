@@ -5,6 +5,8 @@
 //!
 //! Not supported: running those systems themselves.
 
+use util::{Invalid, invalid};
+
 mod etcd;
 mod hashicorp;
 mod kraft;
@@ -26,10 +28,10 @@ const ALL_SYSTEMS: [&TunableSystem; 6] = [
 ];
 
 /// Looks up a system by its `--for` name, ignoring case.
-pub fn system_by_name(name: &str) -> Result<&'static TunableSystem, String> {
+pub fn system_by_name(name: &str) -> Result<&'static TunableSystem, Invalid> {
     let found = ALL_SYSTEMS.into_iter().find(|system| system.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| {
-        format!(
+        invalid!(
             "unknown system; expected one of: {}",
             ALL_SYSTEMS.map(|system| system.name).join(", ")
         )

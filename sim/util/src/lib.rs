@@ -3,10 +3,13 @@
 pub mod certificates;
 pub mod directories;
 pub mod failure_counts;
+pub mod invalid;
 pub mod invariants;
 pub mod minimise;
 pub mod shell;
 pub mod statistics;
+
+pub use invalid::Invalid;
 
 /// Virtual time, in nanoseconds since the start of the run.
 pub type Time = u64;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::ArgGroup;
 use host::unit::parse_instant;
 use report::run::logs::TimeRange;
+use util::Invalid;
 
 use crate::render::grep::LogPattern;
 
@@ -52,13 +53,13 @@ pub struct GdbProcessArg {
 }
 
 impl GdbProcessArg {
-    fn parse(text: &str) -> Result<GdbProcessArg, String> {
+    fn parse(text: &str) -> Result<GdbProcessArg, Invalid> {
         let (host, process) = match text.split_once(':') {
             Some((host, process)) => (host, Some(process)),
             None => (text, None),
         };
         if host.is_empty() || process == Some("") {
-            return Err("expected HOST[:PROCESS], such as n2 or n2:redis-server".to_string());
+            return Err("expected HOST[:PROCESS], such as n2 or n2:redis-server".into());
         }
         Ok(GdbProcessArg { host: host.to_string(), process: process.map(str::to_string) })
     }
@@ -74,14 +75,14 @@ pub enum StopArg {
 }
 
 impl StopArg {
-    fn parse(text: &str) -> Result<StopArg, String> {
+    fn parse(text: &str) -> Result<StopArg, Invalid> {
         match text {
             "crash" => Ok(StopArg::Crash),
             "violation" => Ok(StopArg::Violation),
             _ if text.starts_with(char::is_alphabetic) => {
-                Err("expected `crash`, `violation` or a virtual time such as 3.8s".to_string())
+                Err("expected `crash`, `violation` or a virtual time such as 3.8s".into())
             }
-            _ => parse_instant(text).map(StopArg::Time),
+            _ => Ok(parse_instant(text).map(StopArg::Time)?),
         }
     }
 }

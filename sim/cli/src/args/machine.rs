@@ -6,6 +6,7 @@ use host::unit::{Size, parse_size};
 use tune::machine::{
     ClusterAndWriteLoad, MachineProfileSpec, VALUE_BYTES_MAX, parse_duration_in_range,
 };
+use util::Invalid;
 
 /// Flags that describe the hardware to simulate.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -50,24 +51,25 @@ impl From<WorkloadArgs> for ClusterAndWriteLoad {
 }
 
 /// Parses the size of a written value, from 1 byte to 16 MB.
-pub fn parse_value_size(text: &str) -> Result<Size, String> {
+pub fn parse_value_size(text: &str) -> Result<Size, Invalid> {
     let fits = |size: &Size| (1..=VALUE_BYTES_MAX).contains(&size.0);
-    Some(parse_size(text)?)
+    Ok(Some(parse_size(text)?)
         .filter(fits)
-        .ok_or_else(|| "the size must be between 1B and 16MB".to_string())
+        .ok_or_else(|| "the size must be between 1B and 16MB".to_string())?)
 }
 
 /// Parses a rate such as `500/s`.
-pub fn parse_rate_arg(text: &str) -> Result<u64, String> {
+pub fn parse_rate_arg(text: &str) -> Result<u64, Invalid> {
     let number =
         text.trim().strip_suffix("/s").and_then(|n| n.trim().replace('_', "").parse().ok());
     let allowed = number.filter(|n| (1..=100_000).contains(n));
-    allowed.ok_or_else(|| "expected a rate between 1/s and 100000/s, such as 500/s".to_string())
+    Ok(allowed
+        .ok_or_else(|| "expected a rate between 1/s and 100000/s, such as 500/s".to_string())?)
 }
 
 /// Parses a duration between `LEAST` and `MOST` milliseconds, inclusive.
 pub fn parse_bounded_duration<const LEAST: u64, const MOST: u64>(
     text: &str,
-) -> Result<Duration, String> {
+) -> Result<Duration, Invalid> {
     parse_duration_in_range(text, LEAST, MOST)
 }

@@ -7,26 +7,27 @@ use host::unit::Size;
 pub use runner::changes::parse_setting as setting;
 pub use runner::seeds::{parse_seed, parse_seed_range};
 use storm::crash::CrashModel;
+use util::{Invalid, invalid};
 
 /// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
-pub fn parse_memory_limit(text: &str) -> Result<Size, String> {
+pub fn parse_memory_limit(text: &str) -> Result<Size, Invalid> {
     match host::unit::parse_size(text)? {
         Size(bytes) if bytes < 64 << 20 => {
-            Err(format!("`{text}` is too small; the minimum is 64MiB"))
+            Err(invalid!("`{text}` is too small; the minimum is 64MiB"))
         }
         size => Ok(size),
     }
 }
 
 /// Parses `NAME=VALUE` or `NAME`.
-pub fn parse_env_var(text: &str) -> Result<String, String> {
+pub fn parse_env_var(text: &str) -> Result<String, Invalid> {
     let is_valid = match text.split_once('=') {
         Some((name, _)) => !name.is_empty(),
         None => !text.is_empty() && !text.contains(char::is_whitespace),
     };
     is_valid
         .then(|| text.to_string())
-        .ok_or_else(|| format!("expected NAME=VALUE or NAME, got `{text}`"))
+        .ok_or_else(|| invalid!("expected NAME=VALUE or NAME, got `{text}`"))
 }
 
 /// Parses the name of a crash model, and lists the names in the help.

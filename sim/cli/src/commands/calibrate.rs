@@ -12,6 +12,7 @@ use runner::error::Error;
 use runner::files::write_atomically;
 use runner::session::Session;
 use seed::outcome::exit;
+use util::{Invalid, invalid};
 
 use crate::args::OutputFormat;
 
@@ -58,13 +59,13 @@ pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Err
 }
 
 /// Parses a date as YYYY-MM-DD.
-fn parse_date(text: &str) -> Result<String, String> {
+fn parse_date(text: &str) -> Result<String, Invalid> {
     let shape =
         |(i, c): (usize, char)| if i == 4 || i == 7 { c == '-' } else { c.is_ascii_digit() };
     let part = |range| text.get(range).and_then(|t: &str| t.parse::<u32>().ok()).unwrap_or(0);
     let fits = text.len() == 10 && text.chars().enumerate().all(shape);
     if !fits || !(1..=12).contains(&part(5..7)) || !(1..=31).contains(&part(8..10)) {
-        return Err(format!(
+        return Err(invalid!(
             "`{text}` is not a valid date; expected YYYY-MM-DD, such as 2026-01-31"
         ));
     }

@@ -19,6 +19,7 @@ use seed::outcome::exit;
 use storm::crash::command::CommandTest;
 use storm::crash::scenario::run_at_every_crash_point;
 use storm::crash::{CrashModel, Progress, export};
+use util::Invalid;
 
 use crate::args::{OutputFormat, crash_model_parser, parse_env_var, parse_seed, setting};
 
@@ -85,7 +86,7 @@ pub struct CrashArgs {
     pub command: Vec<String>,
 }
 
-fn parse_timeout(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, Invalid> {
     let timeout = parse_duration(text)?;
     let is_valid = !timeout.is_zero() && timeout <= Duration::from_secs(10 * 3600);
     is_valid.then_some(timeout).ok_or_else(|| "expected more than 0s, and at most 10h".into())

@@ -12,6 +12,7 @@ use seed::history::Trace;
 use seed::outcome::exit;
 use seed::run::{Hooks, Options, run_seed};
 use storm::crash::export::{self, ClusterFiles};
+use util::Invalid;
 
 use crate::args::{OutputFormat, RunOverrideArgs, parse_seed};
 
@@ -44,8 +45,8 @@ pub struct StateArgs {
 }
 
 /// Parses `--at` into nanoseconds. `end` becomes `u64::MAX`.
-fn parse_at_flag(text: &str) -> Result<u64, String> {
-    if text.trim() == "end" { Ok(u64::MAX) } else { parse_instant(text) }
+fn parse_at_flag(text: &str) -> Result<u64, Invalid> {
+    if text.trim() == "end" { Ok(u64::MAX) } else { Ok(parse_instant(text)?) }
 }
 
 /// Runs a seed up to the given time and prints the state of the cluster.

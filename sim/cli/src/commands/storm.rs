@@ -29,6 +29,7 @@ use sweep::baseline::run_count_min;
 use sweep::search::AimedRun;
 use sweep::{Sweep, SweepTally};
 use util::shell::shell_quote;
+use util::{Invalid, invalid};
 
 use super::sweep::SweepOutputs;
 use crate::args::{
@@ -180,17 +181,17 @@ pub struct StormArgs {
     pub findings: CiReportArgs,
 }
 
-fn parse_scale(text: &str) -> Result<(String, u32), String> {
+fn parse_scale(text: &str) -> Result<(String, u32), Invalid> {
     let scale =
         text.split_once('=').and_then(|(name, count)| Some((name.into(), count.parse().ok()?)));
     scale.ok_or_else(|| "write SERVICE=COUNT, such as `worker=2`".into())
 }
 
 /// Parses `SOURCE:DESTINATION` or `SOURCE`, and makes both paths absolute.
-fn parse_file_mapping(text: &str) -> Result<String, String> {
+fn parse_file_mapping(text: &str) -> Result<String, Invalid> {
     let split = text.rsplit_once(':').filter(|_| !std::path::Path::new(text).exists());
     let (source, destination) = split.unwrap_or((text, ""));
-    let source = std::fs::canonicalize(source).map_err(|error| format!("{source}: {error}"))?;
+    let source = std::fs::canonicalize(source).map_err(|error| invalid!("{source}: {error}"))?;
     let mut destination = std::path::Path::new("/data").join(destination);
     if destination.as_os_str().as_encoded_bytes().ends_with(b"/") {
         destination.extend(source.file_name());

@@ -24,6 +24,7 @@ use sweep::budget::share_of_budget;
 use sweep::{
     ResultsDirectory, ResumeMode, SeedListFile, Sweep, SweepConfig, SweepEvent, SweepResult,
 };
+use util::{Invalid, invalid};
 
 use crate::args::{
     CiReportArgs, OutputFormat, RunOverrideArgs, SearchArgs, SweepRunnerArgs, parse_seed_range,
@@ -84,9 +85,9 @@ pub struct SweepArgs {
     pub findings: CiReportArgs,
 }
 
-fn parse_branch_count(text: &str) -> Result<u64, String> {
+fn parse_branch_count(text: &str) -> Result<u64, Invalid> {
     let number = text.parse().ok().filter(|n| (1..=10_000).contains(n));
-    number.ok_or_else(|| format!("invalid number of branches `{text}`; expected 1 to 10000"))
+    number.ok_or_else(|| invalid!("invalid number of branches `{text}`; expected 1 to 10000"))
 }
 
 /// What the argument of `sweep` names.

@@ -7,6 +7,7 @@ use regex_automata::dfa::{Automaton, dense};
 use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
 use report::run::logs::LineMatcher;
+use util::Invalid;
 
 /// The memory that compiling a pattern may use. A DFA can be exponential in the pattern's length.
 const PATTERN_BYTES_MAX: usize = 2 << 20;
@@ -17,14 +18,14 @@ pub struct LogPattern(Box<dense::DFA<Vec<u32>>>);
 
 impl LogPattern {
     /// Compiles a pattern in the syntax of the `regex` crate.
-    pub fn parse(pattern: &str) -> Result<LogPattern, String> {
+    pub fn parse(pattern: &str) -> Result<LogPattern, Invalid> {
         let limit = Some(PATTERN_BYTES_MAX);
         let built = dense::Builder::new()
             .syntax(syntax::Config::new().unicode(false).utf8(false))
             .thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit))
             .configure(dense::Config::new().dfa_size_limit(limit).determinize_size_limit(limit))
             .build(pattern);
-        built.map(|dfa| LogPattern(Box::new(dfa))).map_err(|error| root_cause(&error))
+        Ok(built.map(|dfa| LogPattern(Box::new(dfa))).map_err(|error| root_cause(&error))?)
     }
 }
 

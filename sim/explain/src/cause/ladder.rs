@@ -25,6 +25,7 @@ use seed::registry::Registry;
 use seed::run::{Options, RunError};
 use seed::scenario::Scenario;
 use statistics::proportion::wilson;
+use util::Invalid;
 
 use crate::shrink::FailureIdentity;
 
@@ -100,7 +101,7 @@ pub fn measure_failure_rates(
     size: (u64, u64),
     stop: &AtomicBool,
     on_rung: &mut dyn FnMut(&BranchPoint),
-) -> Result<Vec<BranchPoint>, String> {
+) -> Result<Vec<BranchPoint>, Invalid> {
     search_for_knee(failure, span, size, stop, on_rung).map(|search| search.measured_instants)
 }
 
@@ -119,7 +120,7 @@ pub fn search_for_knee(
     size: (u64, u64),
     stop: &AtomicBool,
     on_rung: &mut dyn FnMut(&BranchPoint),
-) -> Result<KneeSearchResult, String> {
+) -> Result<KneeSearchResult, Invalid> {
     search_until(failure, span, size, &|| stop.load(Ordering::Relaxed), on_rung)
 }
 
@@ -129,7 +130,7 @@ pub(super) fn search_until(
     (rungs, rounds): (u64, u64),
     stop: ShouldStopFn<'_>,
     on_rung: &mut dyn FnMut(&BranchPoint),
-) -> Result<KneeSearchResult, String> {
+) -> Result<KneeSearchResult, Invalid> {
     let mut measured_instants: Vec<BranchPoint> = Vec::new();
     let mut low = from;
     let mut high = to;

@@ -2,6 +2,8 @@
 //! and, for a durability check, how many writes the final reads covered. Every number counts
 //! operations, so a transaction that writes several keys is one write.
 
+use util::Invalid;
+
 use super::edn::{collection_items, symbol_text};
 use super::options::Model;
 use super::view::{ConsistencyOutcome, OpView, ResolvedHistory, WriteStatus};
@@ -63,7 +65,7 @@ pub(crate) fn is_read(history: &ResolvedHistory<'_>, view: &OpView<'_>) -> bool 
 pub(crate) fn count_ops(
     history: &ResolvedHistory<'_>,
     outcome: &ConsistencyOutcome,
-) -> Result<CheckedOpCounts, String> {
+) -> Result<CheckedOpCounts, Invalid> {
     let mut counts = CheckedOpCounts::default();
     if history.is_durability_only() && history.model == Model::Mutex {
         return Ok(counts);

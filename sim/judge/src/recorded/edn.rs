@@ -7,6 +7,8 @@
 //! map becomes a sorted list of pairs, so collection types are not distinguished. Keywords,
 //! symbols, characters and non-integer numbers keep their source text. Tags are ignored.
 
+use util::{Invalid, invalid};
+
 use crate::datum::Datum;
 
 /// How deep forms may nest.
@@ -42,16 +44,16 @@ pub(crate) struct EdnParser {
 ///
 /// # Errors
 /// Returns a one-sentence message unless `text` contains exactly one value.
-pub fn parse_value(text: &str) -> Result<Datum, String> {
+pub fn parse_value(text: &str) -> Result<Datum, Invalid> {
     match EdnParser::default().parse_first_form(text)? {
         (value, rest) if rest.trim().is_empty() => Ok(value),
-        _ => Err("more than one value; put strings in double quotes".to_string()),
+        _ => Err("more than one value; put strings in double quotes".into()),
     }
 }
 
 impl EdnParser {
     /// Parses a line and returns the maps that end in it.
-    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
+    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, Invalid> {
         let mut rest = line;
         while !rest.is_empty() {
             rest = self.consume_token(rest)?;
@@ -63,7 +65,7 @@ impl EdnParser {
     pub(crate) fn parse_first_form<'a>(
         &mut self,
         mut rest: &'a str,
-    ) -> Result<(Datum, &'a str), String> {
+    ) -> Result<(Datum, &'a str), Invalid> {
         *self = EdnParser {
             form_count: self.form_count,
             single_form_mode: true,
@@ -75,7 +77,7 @@ impl EdnParser {
                 return Ok((form, rest));
             }
         }
-        Err("missing or unterminated value".to_string())
+        Err("missing or unterminated value".into())
     }
 
     /// Whether every collection and string has been closed.
@@ -83,7 +85,7 @@ impl EdnParser {
         self.open_collections.is_empty() && self.unterminated_string.is_none()
     }
 
-    fn consume_token<'a>(&mut self, rest: &'a str) -> Result<&'a str, String> {
+    fn consume_token<'a>(&mut self, rest: &'a str) -> Result<&'a str, Invalid> {
         if let Some(text) = self.unterminated_string.take() {
             return self.consume_string(text, rest);
         }
@@ -118,7 +120,7 @@ impl EdnParser {
         Ok(after)
     }
 
-    fn consume_string<'a>(&mut self, mut text: String, rest: &'a str) -> Result<&'a str, String> {
+    fn consume_string<'a>(&mut self, mut text: String, rest: &'a str) -> Result<&'a str, Invalid> {
         let mut chars = rest.chars();
         while let Some(c) = chars.next() {
             match c {
@@ -149,9 +151,9 @@ impl EdnParser {
         Ok("")
     }
 
-    fn open_collection(&mut self, by: char) -> Result<(), String> {
+    fn open_collection(&mut self, by: char) -> Result<(), Invalid> {
         if self.open_collections.len() == MAX_NESTING_DEPTH {
-            return Err(format!("nested more than {MAX_NESTING_DEPTH} levels deep"));
+            return Err(invalid!("nested more than {MAX_NESTING_DEPTH} levels deep"));
         }
         self.outer_list_closed = false;
         self.open_collections.push(OpenCollection {
@@ -162,16 +164,16 @@ impl EdnParser {
         Ok(())
     }
 
-    fn close_collection(&mut self, with: char) -> Result<(), String> {
+    fn close_collection(&mut self, with: char) -> Result<(), Invalid> {
         let fits = |open: &OpenCollection| {
             matches!((open.opening_delimiter, with), ('(', ')') | ('[', ']') | ('{' | '#', '}'))
         };
         let open = self.open_collections.pop().filter(fits);
         let OpenCollection { opening_delimiter: by, mut items, .. } =
-            open.ok_or_else(|| format!("unmatched `{with}`"))?;
+            open.ok_or_else(|| invalid!("unmatched `{with}`"))?;
         if by == '{' {
             if items.len() % 2 == 1 {
-                return Err("a map has a key without a value".to_string());
+                return Err("a map has a key without a value".into());
             }
             let mut flat = items.into_iter();
             let pair = || Some(Datum::List(vec![flat.next()?, flat.next()?]));
@@ -190,10 +192,10 @@ impl EdnParser {
         self.push_form(Datum::List(items), by == '{')
     }
 
-    fn push_form(&mut self, form: Datum, map: bool) -> Result<(), String> {
+    fn push_form(&mut self, form: Datum, map: bool) -> Result<(), Invalid> {
         self.form_count += 1;
         if self.form_count > MAX_INPUT_FORMS {
-            return Err(format!("more than {MAX_INPUT_FORMS} values"));
+            return Err(invalid!("more than {MAX_INPUT_FORMS} values"));
         }
         let listed = matches!(
             self.open_collections[..],
@@ -205,7 +207,10 @@ impl EdnParser {
             None if self.pending_discards > 0 => self.pending_discards -= 1,
             _ if self.single_form_mode || map => self.completed_forms.push(form),
             _ => {
-                return Err(format!("expected an operation map, found {}", abbreviated_edn(&form)));
+                return Err(invalid!(
+                    "expected an operation map, found {}",
+                    abbreviated_edn(&form)
+                ));
             }
         }
         Ok(())

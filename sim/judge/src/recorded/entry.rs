@@ -2,6 +2,8 @@
 //! or EDN, and printed as one line of EDN. Both syntaxes go through the same field extraction, so
 //! an event means the same in either.
 
+use util::{Invalid, invalid};
+
 use super::edn::{EdnParser, abbreviated_edn, as_pair, collection_items, symbol_text, to_edn};
 use super::picture::escape_and_truncate;
 use super::{json, print};
@@ -39,7 +41,7 @@ impl JepsenEventType {
         }
     }
 
-    pub(crate) fn from_name(name: &str) -> Result<JepsenEventType, String> {
+    pub(crate) fn from_name(name: &str) -> Result<JepsenEventType, Invalid> {
         let all = [
             JepsenEventType::Invoke,
             JepsenEventType::Ok,
@@ -48,7 +50,7 @@ impl JepsenEventType {
         ];
         let kind = all.into_iter().find(|kind| kind.as_str() == name);
         kind.ok_or_else(|| {
-            format!(
+            invalid!(
                 "unknown type `{}`; expected invoke, ok, fail or info",
                 escape_and_truncate(name, 24)
             )
@@ -101,20 +103,20 @@ impl JepsenEvent {
 
     /// Parses one line of a history. An error is one sentence with the problem and the expected
     /// input.
-    pub fn parse(line: &str) -> Result<Option<JepsenEvent>, String> {
+    pub fn parse(line: &str) -> Result<Option<JepsenEvent>, Invalid> {
         let fields = EventFields::of(parse_single_map(line.trim())?);
         let has_f = fields.has("f");
         let has_value = fields.has("value");
         let Some(entry) = fields.into_event()? else { return Ok(None) };
         if !has_f {
-            return Err("an operation without `f`; expected its name, such as `read`".to_string());
+            return Err("an operation without `f`; expected its name, such as `read`".into());
         }
         entry.require_invoke_argument()?;
         if entry.kind == JepsenEventType::Ok
             && !has_value
             && OPS_NEEDING_OUTPUT.contains(&entry.f.as_str())
         {
-            return Err(format!(
+            return Err(invalid!(
                 "a `{}` completed `ok` without `value`; expected its result, or null if it found nothing",
                 entry.f
             ));
@@ -143,12 +145,12 @@ impl JepsenEvent {
     }
 
     /// Rejects an invocation that lacks its argument.
-    pub(crate) fn require_invoke_argument(&self) -> Result<(), String> {
+    pub(crate) fn require_invoke_argument(&self) -> Result<(), Invalid> {
         let needed =
             self.kind == JepsenEventType::Invoke && OPS_NEEDING_INPUT.contains(&self.f.as_str());
         if needed && self.value == Datum::Absent {
             let f = &self.f;
-            return Err(format!(
+            return Err(invalid!(
                 "a `{f}` without `:value`; its invocation needs one that is not nil"
             ));
         }
@@ -157,18 +159,19 @@ impl JepsenEvent {
 }
 
 /// The only map in a line of JSON or EDN.
-fn parse_single_map(line: &str) -> Result<Datum, String> {
+fn parse_single_map(line: &str) -> Result<Datum, Invalid> {
     const EXPECTED_INPUT_HINT: &str = "expected one JSON object or one EDN map";
     if line.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"')) {
-        return json::parse_json_value(line).map_err(|why| format!("{why}; {EXPECTED_INPUT_HINT}"));
+        return json::parse_json_value(line)
+            .map_err(|why| invalid!("{why}; {EXPECTED_INPUT_HINT}"));
     }
     let mut parser = EdnParser::default();
     let maps = parser
         .feed_line(line)
-        .map_err(|why| format!("not JSON or EDN: {why}; {EXPECTED_INPUT_HINT}"))?;
+        .map_err(|why| invalid!("not JSON or EDN: {why}; {EXPECTED_INPUT_HINT}"))?;
     match <[Datum; 1]>::try_from(maps) {
         Ok([map]) if parser.is_complete() && line.starts_with(['{', '#']) => Ok(map),
-        _ => Err(format!(
+        _ => Err(invalid!(
             "`{}` is not an operation; {EXPECTED_INPUT_HINT}",
             escape_and_truncate(line, 48)
         )),
@@ -201,7 +204,7 @@ impl EventFields {
     }
 
     /// The event, or `None` for the nemesis. A missing `f` means `txn`, as in Elle's histories.
-    pub(crate) fn into_event(mut self) -> Result<Option<JepsenEvent>, String> {
+    pub(crate) fn into_event(mut self) -> Result<Option<JepsenEvent>, Invalid> {
         let process = self.take("process");
         if process.as_ref().and_then(as_keyword_or_string) == Some("nemesis") {
             return Ok(None);

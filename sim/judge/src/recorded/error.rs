@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use util::Invalid;
+
 use super::options::{Consistency, Model};
 
 /// Why a recorded history cannot be checked.
@@ -10,11 +12,13 @@ pub enum JudgeError {
     /// The model has no checker for this consistency level.
     UnsupportedLevel(Model, Option<Consistency>),
     /// An operation or option is invalid for the model. The text is one sentence.
-    Invalid(String),
+    Invalid(Invalid),
 }
 
-impl From<String> for JudgeError {
-    fn from(why: String) -> JudgeError {
+impl std::error::Error for JudgeError {}
+
+impl From<Invalid> for JudgeError {
+    fn from(why: Invalid) -> JudgeError {
         JudgeError::Invalid(why)
     }
 }

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeSet;
 
+use util::{Invalid, invalid};
+
 use super::edn::{as_pair, collection_items, symbol_text};
 use super::options::Model;
 use super::picture::escape_and_truncate;
@@ -44,7 +46,7 @@ pub(crate) fn infer_model(
     ops: &[RecordedOp],
     tupled: bool,
     has_init: bool,
-) -> Result<Model, String> {
+) -> Result<Model, Invalid> {
     let model = guess_model(ops, tupled)?;
     let has_steps =
         |op: &RecordedOp| txn_micro_ops(value_without_key(&op.input, tupled)).next().is_some();
@@ -54,20 +56,24 @@ pub(crate) fn infer_model(
         model_op_names(model).contains(&op.f.as_str()) || transactional && has_steps(op)
     };
     if let Some(op) = ops.iter().find(|op| !known(op)) {
-        return Err(op.invalid_op_error(&format!(
-            "no model for this workload; the closest is {}, which supports {}; `judge --help` \
+        return Err(op
+            .invalid_op_error(&format!(
+                "no model for this workload; the closest is {}, which supports {}; `judge --help` \
              lists all models",
-            model.as_str(),
-            model_op_names(model).join(", ")
-        )));
+                model.as_str(),
+                model_op_names(model).join(", ")
+            ))
+            .into());
     }
     let collection =
         |op: &&RecordedOp| matches!(value_without_key(&op.output, tupled), Datum::List(_));
     let only_reads = model == Model::Register && ops.iter().all(|op| op.f == "read");
     match ops.iter().find(collection).filter(|_| only_reads && !has_init) {
-        Some(op) => Err(op.invalid_op_error(
-            "no model for this workload, which only reads collections; name one with `--model`",
-        )),
+        Some(op) => Err(op
+            .invalid_op_error(
+                "no model for this workload, which only reads collections; name one with `--model`",
+            )
+            .into()),
         None => Ok(model),
     }
 }
@@ -91,7 +97,7 @@ fn model_op_names(model: Model) -> &'static [&'static str] {
 }
 
 /// The model that the operations' names and values suggest.
-fn guess_model(ops: &[RecordedOp], tupled: bool) -> Result<Model, String> {
+fn guess_model(ops: &[RecordedOp], tupled: bool) -> Result<Model, Invalid> {
     let names: BTreeSet<&str> = ops.iter().map(|op| op.f.as_str()).collect();
     let any = |some: &[&str]| some.iter().any(|name| names.contains(name));
     let values = || ops.iter().flat_map(|op| [&op.input, &op.output]);
@@ -128,7 +134,7 @@ fn guess_model(ops: &[RecordedOp], tupled: bool) -> Result<Model, String> {
         Model::Register
     } else {
         let names = escape_and_truncate(&names.into_iter().collect::<Vec<_>>().join(", "), 80);
-        return Err(format!(
+        return Err(invalid!(
             "no model supports the operations {names}; `judge --help` lists all models"
         ));
     })

@@ -3,6 +3,7 @@
 //! written can be read. An object becomes a sorted list of `[key value]` pairs, as an EDN map does.
 
 use serde_json::Value;
+use util::{Invalid, invalid};
 
 use super::picture::escape_and_truncate;
 use crate::datum::Datum;
@@ -12,16 +13,16 @@ use crate::datum::Datum;
 const MAX_NESTING_DEPTH: usize = 64;
 
 /// Parses one JSON value.
-pub(crate) fn parse_json_value(text: &str) -> Result<Datum, String> {
+pub(crate) fn parse_json_value(text: &str) -> Result<Datum, Invalid> {
     let value =
-        crate::exact_json::parse_json(text).map_err(|error| format!("not JSON: {error}"))?;
+        crate::exact_json::parse_json(text).map_err(|error| invalid!("not JSON: {error}"))?;
     json_to_datum(&value, 0)
 }
 
-fn json_to_datum(value: &Value, depth: usize) -> Result<Datum, String> {
+fn json_to_datum(value: &Value, depth: usize) -> Result<Datum, Invalid> {
     match value {
         Value::Array(_) | Value::Object(_) if depth >= MAX_NESTING_DEPTH => {
-            Err(format!("nested more than {MAX_NESTING_DEPTH} levels deep"))
+            Err(invalid!("nested more than {MAX_NESTING_DEPTH} levels deep"))
         }
         Value::Array(items) => {
             let items = items.iter().map(|item| json_to_datum(item, depth + 1));
@@ -94,7 +95,7 @@ pub(crate) struct JsonEventSplitter {
 
 impl JsonEventSplitter {
     /// The objects that end in this line.
-    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, String> {
+    pub(crate) fn feed_line(&mut self, line: &str) -> Result<Vec<Datum>, Invalid> {
         let mut objects = Vec::new();
         for (at, c) in line.char_indices() {
             if self.nesting.brace_depth > 0 || c == '{' {
@@ -109,7 +110,7 @@ impl JsonEventSplitter {
                 self.in_array = !self.in_array;
             } else if c != ',' && !c.is_whitespace() {
                 let found = escape_and_truncate(line[at..].trim_end(), 24);
-                return Err(format!("found `{found}`; expected the JSON object of an event"));
+                return Err(invalid!("found `{found}`; expected the JSON object of an event"));
             }
         }
         Ok(objects)

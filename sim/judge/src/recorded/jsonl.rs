@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
+use util::{Invalid, invalid};
 
 use super::dialect::Dialect;
 use super::options::{Consistency, Model, Options};
@@ -36,12 +37,14 @@ pub enum Line {
 ///
 /// # Errors
 /// Returns a one-sentence message if the line is not a valid history.
-pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
+pub fn parse_line(text: &str, options: &Options) -> Result<Line, Invalid> {
     let why = match parse_history(text) {
         Ok(history) => return classify_history(text, history, options),
         Err(error) => error.describe(&Model::ALL.iter().map(|(name, _)| *name).collect::<Vec<_>>()),
     };
-    let Ok(Value::Object(line)) = crate::exact_json::parse_json(text) else { return Err(why) };
+    let Ok(Value::Object(line)) = crate::exact_json::parse_json(text) else {
+        return Err(why.into());
+    };
     let named = Model::ALL.iter().find(|(word, _)| line.get("model").is_some_and(|m| m == word));
     let is_range_or_delete = |op: &Value| op["f"] == "range" || op["f"] == "delete";
     let model = match named.map(|(_, model)| *model) {
@@ -51,10 +54,10 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
             Model::Kv
         }
         Some(Model::Register | Model::CasRegister | Model::Kv | Model::Log | Model::Kafka) => {
-            return Err(why);
+            return Err(why.into());
         }
         Some(model) => model,
-        None => return Err(why),
+        None => return Err(why.into()),
     };
     check_version_and_fields(&line)?;
     let mut recording = parse_recording(&line)?;
@@ -80,7 +83,7 @@ pub fn parse_line(text: &str, options: &Options) -> Result<Line, String> {
 }
 
 /// Judges a history of `crate::parse` if `History::judge` would give the wrong verdict.
-fn classify_history(text: &str, history: History, options: &Options) -> Result<Line, String> {
+fn classify_history(text: &str, history: History, options: &Options) -> Result<Line, Invalid> {
     let has_success = any_op_succeeded(&history);
     if has_success && options.consistency != Some(Consistency::StaleReads) {
         return Ok(Line::History(history));
@@ -125,15 +128,15 @@ fn keys_have_type_of(recording: &Recording, like: &Datum) -> bool {
     key.is_none_or(|key| std::mem::discriminant(key) == std::mem::discriminant(like))
 }
 
-fn parse_recording(line: &Map<String, Value>) -> Result<Recording, String> {
+fn parse_recording(line: &Map<String, Value>) -> Result<Recording, Invalid> {
     let mut ops = Vec::new();
     for (i, json) in get_ops_array(line)?.iter().enumerate() {
-        let op = parse_raw_op(json).map_err(|why| format!("op {}: {why}", i + 1))?;
+        let op = parse_raw_op(json).map_err(|why| invalid!("op {}: {why}", i + 1))?;
         let input = match (op.f, op.input) {
             ("cas" | "range" | "txn", all) => Datum::List(all.iter().map(Datum::of).collect()),
             (_, []) => Datum::Absent,
             (_, [one]) => Datum::of(one),
-            _ => return Err(format!("op {}: more than one value in `in`", i + 1)),
+            _ => return Err(invalid!("op {}: more than one value in `in`", i + 1)),
         };
         let recorded = recorded_op(&op.as_op(()), op.f, input, Some(Datum::of(op.output)));
         ops.push(RecordedOp { key: op.key.map(|_| Datum::of(&json["key"])), ..recorded });

@@ -18,6 +18,8 @@ mod txn;
 mod written;
 
 pub(crate) use self::proof::prove_violation;
+use util::Invalid;
+
 use super::edn::abbreviated_edn;
 use super::error::JudgeError;
 use super::options::{Consistency, Model};
@@ -28,7 +30,7 @@ use crate::datum::Datum;
 pub(crate) fn check_history_prefix(
     history: &ResolvedHistory<'_>,
     last: i64,
-) -> Result<ConsistencyOutcome, String> {
+) -> Result<ConsistencyOutcome, Invalid> {
     let mut outcome = ConsistencyOutcome::default();
     let mut budget = history.options.budget;
     let mut objects = history.ops_by_object(last)?;
@@ -47,7 +49,7 @@ fn check_object(
     (views, eventual): (&[OpView<'_>], bool),
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     match history.model {
         _ if history.is_durability_only() => durable::check_durability(history, views, outcome),
         Model::Register | Model::CasRegister | Model::MultiRegister | Model::Kv | Model::Log
@@ -91,7 +93,7 @@ pub(crate) fn describe_check_scope(
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
     if has_init && empty && history.default_value != Datum::List(Vec::new()) {
-        return Err(JudgeError::Invalid(format!(
+        return Err(JudgeError::Invalid(util::invalid!(
             "the {} model takes no initial value; it always starts empty",
             model.as_str()
         )));

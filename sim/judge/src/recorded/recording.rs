@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use util::{Invalid, invalid};
 
 use super::dialect::{Dialect, parse_log_event};
 use super::edn::{EdnParser, abbreviated_edn, collection_items};
@@ -90,11 +91,11 @@ impl Recording {
     /// # Errors
     /// Returns a one-sentence message if the line is invalid. The earlier lines can still be
     /// checked.
-    pub fn line(&mut self, line: &str) -> Result<(), String> {
+    pub fn line(&mut self, line: &str) -> Result<(), Invalid> {
         self.lines_read += 1;
         self.bytes_read += line.len() as u64;
         if self.bytes_read > MAX_HISTORY_BYTES {
-            return Err(format!(
+            return Err(invalid!(
                 "the history exceeds the limit of {} GB of text",
                 MAX_HISTORY_BYTES >> 30
             ));
@@ -135,7 +136,7 @@ impl Recording {
     /// # Errors
     /// Returns a one-sentence message if an invocation lacks its value, or a completion matches no
     /// open invocation. The earlier events can still be checked.
-    pub fn push_event(&mut self, mut entry: JepsenEvent) -> Result<(), String> {
+    pub fn push_event(&mut self, mut entry: JepsenEvent) -> Result<(), Invalid> {
         self.lines_read += 1;
         if entry.process.as_deref() == Some("nemesis") {
             return Ok(());
@@ -160,17 +161,17 @@ impl Recording {
         self.edn_parser.outer_list_closed || self.json_splitter.outer_array_closed
     }
 
-    fn record_event_map(&mut self, map: Datum) -> Result<(), String> {
+    fn record_event_map(&mut self, map: Datum) -> Result<(), Invalid> {
         EventFields::of(map).into_event()?.map_or(Ok(()), |entry| self.record_event(entry))
     }
 
-    fn record_event(&mut self, event: JepsenEvent) -> Result<(), String> {
+    fn record_event(&mut self, event: JepsenEvent) -> Result<(), Invalid> {
         // A log has no field names that could be misspelt.
         if self.dialect != Dialect::Log {
             event.require_invoke_argument()?;
         }
         if self.op_and_line_by_event.len() == MAX_EVENTS {
-            return Err(format!("the history exceeds the limit of {MAX_EVENTS} events"));
+            return Err(invalid!("the history exceeds the limit of {MAX_EVENTS} events"));
         }
         let at = self.op_and_line_by_event.len() as i64 + 1;
         let process = event.process.as_deref().unwrap_or("-").to_string();
@@ -187,7 +188,7 @@ impl Recording {
             let f = escape_and_truncate(&event.f, 24);
             return match status {
                 Status::Unknown => Ok(()),
-                _ => Err(format!("process {process} completes a `{f}` that it has not invoked")),
+                _ => Err(invalid!("process {process} completes a `{f}` that it has not invoked")),
             };
         };
         self.open_op_by_process.remove(&event.process);
@@ -206,10 +207,10 @@ impl Recording {
         event: JepsenEvent,
         process: String,
         at: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let nameless = event.process.is_none();
         if nameless && self.open_op_by_process.contains_key(&None) {
-            return Err("operations overlap but have no `:process` to distinguish them".to_string());
+            return Err("operations overlap but have no `:process` to distinguish them".into());
         }
         self.open_op_by_process.insert(event.process, self.ops.len());
         self.op_and_line_by_event.push((self.ops.len(), self.lines_read));

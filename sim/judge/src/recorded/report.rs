@@ -9,6 +9,7 @@
 //! three times as much as one check. Search state is not reused between checks.
 
 use serde_json::Value;
+use util::Invalid;
 
 use super::counts::{self, CheckedOpCounts};
 use super::edn::abbreviated_edn;
@@ -101,8 +102,8 @@ impl Recording {
     ///
     /// # Errors
     /// Returns a one-sentence message if an operation or option is invalid for the model.
-    pub fn judge(&self, options: &Options) -> Result<Report, String> {
-        judge_recording(self, options).map_err(|error| error.to_string())
+    pub fn judge(&self, options: &Options) -> Result<Report, Invalid> {
+        Ok(judge_recording(self, options).map_err(|error| error.to_string())?)
     }
 
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at
@@ -115,7 +116,7 @@ impl Recording {
     ///
     /// # Errors
     /// The same as for `judge`.
-    pub fn watch(&mut self, options: &Options) -> Result<Option<Report>, String> {
+    pub fn watch(&mut self, options: &Options) -> Result<Option<Report>, Invalid> {
         if std::mem::replace(&mut self.events_at_last_watch, self.op_and_line_by_event.len())
             == self.op_and_line_by_event.len()
         {
@@ -132,11 +133,11 @@ impl Recording {
             Ok(report) => Ok(report.violation.is_some().then_some(report)),
             // Later operations may still imply a different model.
             Err(_) if options.model.is_none() && self.event_count() < 1_000 => Ok(None),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.to_string().into()),
         }
     }
 
-    fn resolve_history<'a>(&'a self, options: &'a Options) -> Result<ResolvedHistory<'a>, String> {
+    fn resolve_history<'a>(&'a self, options: &'a Options) -> Result<ResolvedHistory<'a>, Invalid> {
         let has_key_value_tuples =
             self.dialect != super::Dialect::Jsonl && infer::has_key_value_tuples(&self.ops);
         let model = options.model.map_or_else(
@@ -193,7 +194,10 @@ impl ResolvedHistory<'_> {
     }
 
     /// Returns the first event at which a permanent finding appears, and the findings there.
-    fn first_failing_prefix(&self, mut found: Vec<Finding>) -> Result<(i64, Vec<Finding>), String> {
+    fn first_failing_prefix(
+        &self,
+        mut found: Vec<Finding>,
+    ) -> Result<(i64, Vec<Finding>), Invalid> {
         // The prefix up to `good` passes. The prefix up to `bad` has the findings in `found`.
         let mut good = 0;
         let mut bad = self.recording.event_count() as i64;
@@ -219,7 +223,7 @@ impl ResolvedHistory<'_> {
         &self,
         mut all: Vec<Finding>,
         linearizable: bool,
-    ) -> Result<Option<Violation>, String> {
+    ) -> Result<Option<Violation>, Invalid> {
         all.sort_by_key(|finding| (finding.estimated_onset_event, finding.anomaly_name));
         let lasting: Vec<Finding> =
             all.iter().filter(|finding| finding.is_permanent).cloned().collect();
@@ -293,7 +297,7 @@ impl ResolvedHistory<'_> {
         failing: &OpView<'_>,
         finding: &Finding,
         needs_proof: bool,
-    ) -> Result<(Vec<OpView<'a>>, usize), String> {
+    ) -> Result<(Vec<OpView<'a>>, usize), Invalid> {
         let call = failing.op.invoke_position;
         let ret = failing.return_position.unwrap_or(i64::MAX);
         let failing = views.partition_point(|view| view.op_index < failing.op_index);

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use util::Invalid;
+
 use super::edn::{abbreviated_edn, as_pair};
 use super::options::{Consistency, Model, Options};
 use super::picture::escape_and_truncate;
@@ -38,7 +40,7 @@ impl<'a> OpView<'a> {
         op: &'a RecordedOp,
         tupled: bool,
         last: i64,
-    ) -> Result<OpView<'a>, String> {
+    ) -> Result<OpView<'a>, Invalid> {
         let return_position = op.return_position.filter(|ret| *ret <= last);
         let status = if return_position.is_some() || op.return_position.is_none() {
             op.status
@@ -61,9 +63,11 @@ impl<'a> OpView<'a> {
             view.output = match output.map(as_pair) {
                 Some(Some((same, output))) if same == key => Some(output),
                 Some(_) if view.function_name() == "read" && op.output != Datum::Absent => {
-                    return Err(op.invalid_op_error(
-                        "the response must be a [key value] pair with the requested key",
-                    ));
+                    return Err(op
+                        .invalid_op_error(
+                            "the response must be a [key value] pair with the requested key",
+                        )
+                        .into());
                 }
                 _ => output,
             };
@@ -106,10 +110,11 @@ impl<'a> OpView<'a> {
         }
     }
 
-    pub(crate) fn unsupported_op_error<T>(&self, known: &str) -> Result<T, String> {
-        Err(self.op.invalid_op_error(&format!(
-            "no such operation in this model; expected one of: {known}"
-        )))
+    pub(crate) fn unsupported_op_error<T>(&self, known: &str) -> Result<T, Invalid> {
+        Err(self
+            .op
+            .invalid_op_error(&format!("no such operation in this model; expected one of: {known}"))
+            .into())
     }
 
     /// A short description of the request and its response.
@@ -226,7 +231,7 @@ impl<'a> ResolvedHistory<'a> {
     }
 
     /// Returns the operations up to event `last`, grouped by object.
-    pub(crate) fn ops_by_object(&self, last: i64) -> Result<Vec<Vec<OpView<'a>>>, String> {
+    pub(crate) fn ops_by_object(&self, last: i64) -> Result<Vec<Vec<OpView<'a>>>, Invalid> {
         let mut objects: BTreeMap<Option<&Datum>, Vec<OpView<'a>>> = BTreeMap::new();
         let calls = self.recording.ops.iter().take_while(|op| op.invoke_position <= last);
         for (n, op) in calls.enumerate() {

@@ -2,6 +2,7 @@
 
 use host::settings::Text;
 use host::{Host, Members};
+use util::{Invalid, invalid};
 
 use super::{ImageSettings, Launch, Placeholders, ProjectSettings, files, reject_shell_operators};
 
@@ -28,16 +29,16 @@ impl ClientSettings {
         &self,
         line: &str,
         project: &ProjectSettings,
-        validate_line: fn(&ProjectSettings, &str) -> Result<(), String>,
-    ) -> Result<(), String> {
+        validate_line: fn(&ProjectSettings, &str) -> Result<(), Invalid>,
+    ) -> Result<(), Invalid> {
         let variables = shlex::split(&self.env.0).ok_or("env: unclosed quotation mark")?;
         if let Some(word) = variables.iter().find(|word| !word.contains(['=', '{'])) {
-            return Err(format!("env: `{word}` is not NAME=value"));
+            return Err(invalid!("env: `{word}` is not NAME=value"));
         }
         files::mappings("files", &self.files.0, &project.directory()?)?;
         match self.image_settings().open(&project.directory()?)? {
             Some(_) => reject_shell_operators(line),
-            None => validate_line(project, line),
+            None => Ok(validate_line(project, line)?),
         }
     }
 
@@ -48,7 +49,7 @@ impl ClientSettings {
         host: &Host,
         members: &Members,
         project: &ProjectSettings,
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, Invalid> {
         let placeholders = Placeholders::of_host(host, members);
         let directory = project.directory()?;
         let file_mappings = files::mappings("files", &self.files.0, &directory)?;

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use host::Members;
+use util::{Invalid, invalid};
 
 use super::search_path::{find_command, find_on_search_path, is_virtualenv_bin, program_path};
 use super::visibility::{
@@ -20,7 +21,7 @@ pub(super) const NO_LEAK_DETECTION: &str = "LSAN_OPTIONS=detect_leaks=0";
 const ENVIRONMENT: &[&str] =
     &["HOME=/data", "USER=user", "LANG=C.UTF-8", "TZ=UTC", NO_LEAK_DETECTION];
 
-fn split(line: &str) -> Result<Vec<String>, String> {
+fn split(line: &str) -> Result<Vec<String>, Invalid> {
     require_command(line, shlex::split(&super::placeholders::unescape(line)))
 }
 
@@ -28,28 +29,28 @@ fn split(line: &str) -> Result<Vec<String>, String> {
 pub(super) fn require_command(
     line: &str,
     words: Option<Vec<String>>,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, Invalid> {
     match words {
         Some(words) if !words.is_empty() => Ok(words),
         Some(_) => Err("the command is missing".into()),
-        None => Err(format!("unclosed quotation mark in `{line}`")),
+        None => Err(invalid!("unclosed quotation mark in `{line}`")),
     }
 }
 
 /// Returns the path of a command line's executable, or an error if it cannot run in the simulator.
-pub fn find(line: &str) -> Result<PathBuf, String> {
+pub fn find(line: &str) -> Result<PathBuf, Invalid> {
     find_in(line, &ProjectSettings::default().directory()?)
 }
 
 /// Like [`find`], for a command whose paths are relative to `directory`.
-pub fn find_in(line: &str, directory: &Path) -> Result<PathBuf, String> {
+pub fn find_in(line: &str, directory: &Path) -> Result<PathBuf, Invalid> {
     let path = find_executable(&split(line)?[0], directory)?;
     crate::inspect::read_executable(&path, directory)?;
     Ok(path)
 }
 
 /// Like [`find_in`], with the search path and the directory of `settings`.
-pub(super) fn find_with(line: &str, settings: &ProjectSettings) -> Result<PathBuf, String> {
+pub(super) fn find_with(line: &str, settings: &ProjectSettings) -> Result<PathBuf, Invalid> {
     let path = locate(&split(line)?[0], settings)?;
     crate::inspect::read_executable(&path, &settings.directory()?)?;
     Ok(path)
@@ -57,24 +58,24 @@ pub(super) fn find_with(line: &str, settings: &ProjectSettings) -> Result<PathBu
 
 /// Like [`find_executable`], with the search path of `settings`. An error says how to install the
 /// program.
-fn locate(name: &str, settings: &ProjectSettings) -> Result<PathBuf, String> {
+fn locate(name: &str, settings: &ProjectSettings) -> Result<PathBuf, Invalid> {
     let directory = settings.directory()?;
     let search_path = &settings.path.0;
     let found = if search_path.is_empty() || name.contains('/') {
         find_executable(name, &directory)
     } else {
-        find_on_search_path(search_path, name, &directory)
-            .ok_or(format!("there is no program `{name}` in `{search_path}`"))
+        Ok(find_on_search_path(search_path, name, &directory)
+            .ok_or(format!("there is no program `{name}` in `{search_path}`"))?)
     };
     found.map_err(|why| match settings.install.0.as_str() {
         "" => why,
-        command => format!("{why}; to install it, run `{command}`"),
+        command => util::invalid!("{why}; to install it, run `{command}`"),
     })
 }
 
 /// Resolves a path, or looks up a name. Symbolic links stay, because some programs act on the name
 /// by which they are called.
-pub(crate) fn find_executable(name: &str, directory: &Path) -> Result<PathBuf, String> {
+pub(crate) fn find_executable(name: &str, directory: &Path) -> Result<PathBuf, Invalid> {
     if !name.contains('/') {
         let hint = if directory.join(name).is_file() {
             format!("; did you mean `./{name}`?")
@@ -82,12 +83,12 @@ pub(crate) fn find_executable(name: &str, directory: &Path) -> Result<PathBuf, S
             String::new()
         };
         return find_command(name, directory)
-            .ok_or(format!("there is no program `{name}` on the PATH{hint}"));
+            .ok_or(util::invalid!("there is no program `{name}` on the PATH{hint}"));
     }
     let path: PathBuf = directory.join(name).components().collect();
     let file = path.metadata().ok().filter(|file| file.is_file());
     if file.ok_or(format!("there is no file `{name}`"))?.mode() & 0o111 == 0 {
-        return Err(format!("`{name}` is not executable; run `chmod +x {name}`"));
+        return Err(invalid!("`{name}` is not executable; run `chmod +x {name}`"));
     }
     Ok(path)
 }
@@ -121,7 +122,7 @@ pub(super) fn prepare(
     line: &str,
     placeholders: &Placeholders<'_>,
     settings: &ProjectSettings,
-) -> Result<Launch, String> {
+) -> Result<Launch, Invalid> {
     let directory = settings.directory()?;
     let mut args = placeholders.split_command(line)?;
     let executable = locate(&args[0], settings)?;
@@ -174,7 +175,7 @@ fn imports_from_working_directory(line: &str, executable: &Path) -> bool {
 
 impl Program {
     /// Builds the program that host `me` runs for the command `line`.
-    pub fn new(line: &str, me: &str, members: &Members) -> Result<Program, String> {
+    pub fn new(line: &str, me: &str, members: &Members) -> Result<Program, Invalid> {
         Launch::new(line, me, members, &ProjectSettings::default()).map(|launch| launch.program)
     }
 }

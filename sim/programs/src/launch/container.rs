@@ -8,6 +8,7 @@ use filesystem::Inode;
 use host::Members;
 use host::settings::Text;
 use images::Image;
+use util::{Invalid, invalid};
 
 use super::search_path::SYSTEM_PATH;
 use super::volumes::{self, Volume, VolumeSource};
@@ -69,7 +70,7 @@ impl ImageSettings {
     }
 
     /// Opens the image, if there is one. Paths are relative to `directory`.
-    pub(crate) fn open(&self, directory: &Path) -> Result<Option<Container>, String> {
+    pub(crate) fn open(&self, directory: &Path) -> Result<Option<Container>, Invalid> {
         if !self.has_image() {
             return Ok(None);
         }
@@ -78,7 +79,7 @@ impl ImageSettings {
         let image = images::open(&self.image.0, directory).map_err(|error| error.to_string())?;
         let name = if self.user.0.is_empty() { &image.config.user } else { &self.user.0 };
         let (user, home) = users::look_up(&image, name, &self.group_add.0)
-            .map_err(|why| format!("image `{}`: {why}", self.image.0))?;
+            .map_err(|why| invalid!("image `{}`: {why}", self.image.0))?;
         let volume =
             |source, target: &str| Volume { source, target: target.into(), ..Volume::default() };
         let mut volumes = volumes::parse(&self.volumes.0, directory)?;
@@ -124,23 +125,23 @@ impl ImageSettings {
     }
 
     /// Fails if a setting that needs an image has none.
-    pub(crate) fn check_unused(&self) -> Result<(), String> {
+    pub(crate) fn check_unused(&self) -> Result<(), Invalid> {
         match [("user", &self.user), ("group_add", &self.group_add), ("volumes", &self.volumes)]
             .iter()
             .find(|(_, it)| !it.0.is_empty())
         {
-            Some((key, _)) => Err(format!("`{key}` needs `image`")),
+            Some((key, _)) => Err(invalid!("`{key}` needs `image`")),
             None => Ok(()),
         }
     }
 
     /// Opens the image, and checks the other settings against it.
-    pub fn open_image(&self, directory: &Path) -> Result<Arc<Image>, String> {
+    pub fn open_image(&self, directory: &Path) -> Result<Arc<Image>, Invalid> {
         Ok(self.open(directory)?.ok_or("`image` is empty")?.image)
     }
 
     /// Whether the image or its mounts have commands of a test template.
-    pub fn has_test_commands(&self, directory: &Path) -> Result<bool, String> {
+    pub fn has_test_commands(&self, directory: &Path) -> Result<bool, Invalid> {
         let container = self.open(directory)?.ok_or("`image` is empty")?;
         let launch = container.clone().launch(
             vec![String::new()],
@@ -204,7 +205,7 @@ impl Container {
         hostname: &str,
         members: &Members,
         directory: PathBuf,
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, Invalid> {
         let path = args.first().ok_or("the image has no command; set `run`")?.clone();
         let mut program = command::program(path, args, members);
         program.env = vec![

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use filesystem::{FileType, Inode, Timestamp};
 use util::directories::holds_dependencies;
+use util::{Invalid, invalid};
 
 use super::Project;
 use crate::files_read::{self, FileAccess};
@@ -86,7 +87,7 @@ fn is_elf(path: &Path) -> bool {
 }
 
 /// Lists what to copy from `root`, by relative path. A directory precedes its entries.
-pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, String> {
+pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, Invalid> {
     let (file_count_max, bytes_max) = fidelity.limits();
     let mut entries = Vec::new();
     let mut bytes = 0;
@@ -117,7 +118,7 @@ pub fn list(root: &Path, fidelity: Fidelity) -> Result<Vec<(PathBuf, Source)>, S
                 } else {
                     ""
                 };
-                return Err(format!(
+                return Err(invalid!(
                     "cannot copy {}: it has more than {file_count_max} files or {} MiB; start from a \
                      smaller directory{alternative}",
                     root.display(),

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use filesystem::{FileType, Inode, Timestamp, Tree};
+use util::{Invalid, invalid};
 
 use crate::files_read::{self, FileAccess};
 
@@ -13,7 +14,7 @@ use crate::files_read::{self, FileAccess};
 pub type FileMapping = (PathBuf, String);
 
 /// Parses the setting `key`.
-pub fn mappings(key: &str, text: &str, directory: &Path) -> Result<Vec<FileMapping>, String> {
+pub fn mappings(key: &str, text: &str, directory: &Path) -> Result<Vec<FileMapping>, Invalid> {
     let words = shlex::split(text);
     // A directory may be quoted or not.
     let name = match words.as_deref() {
@@ -25,10 +26,10 @@ pub fn mappings(key: &str, text: &str, directory: &Path) -> Result<Vec<FileMappi
     }
     let mapping = |word: String| {
         let Some((source, destination)) = word.rsplit_once(":/") else {
-            return Err(format!("{key}: `{word}` is neither a directory nor SOURCE:/DESTINATION"));
+            return Err(invalid!("{key}: `{word}` is neither a directory nor SOURCE:/DESTINATION"));
         };
         if !directory.join(source).exists() {
-            return Err(format!("{key}: `{source}` does not exist"));
+            return Err(invalid!("{key}: `{source}` does not exist"));
         }
         Ok((directory.join(source), format!("/{destination}")))
     };
@@ -74,14 +75,16 @@ pub fn fingerprint(mappings: &[FileMapping]) -> u128 {
 }
 
 /// Reads the files of the setting `templates`, which must be text.
-pub fn read_templates(text: &str, directory: &Path) -> Result<BTreeMap<String, String>, String> {
+pub fn read_templates(text: &str, directory: &Path) -> Result<BTreeMap<String, String>, Invalid> {
     let files = load(&mappings("templates", text, directory)?, Timestamp::default());
-    let files = files.map_err(|error| format!("templates: {error}"))?;
+    let files = files.map_err(|error| invalid!("templates: {error}"))?;
     let decode = |(path, inode): &(PathBuf, Inode)| {
         let path = path.display().to_string();
         Some(match String::from_utf8(data_of(inode)?) {
             Ok(text) => Ok((path, text)),
-            Err(_) => Err(format!("templates: `{path}` is not UTF-8; `files` copies it unchanged")),
+            Err(_) => {
+                Err(invalid!("templates: `{path}` is not UTF-8; `files` copies it unchanged"))
+            }
         })
     };
     files.iter().filter_map(decode).collect()

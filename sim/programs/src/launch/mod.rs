@@ -21,19 +21,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use filesystem::device::SharedFileSystem;
-use filesystem::{CrashModel, Inode, Timestamp, Tree};
-use host::settings::Text;
-use host::{Host, LinePattern, Members};
-
 pub use client::ClientSettings;
 pub(crate) use command::find_executable;
 pub use command::{find, find_in};
 pub use container::{Container, ImageSettings, Instance};
+use copy::Fidelity;
 pub use copy::is_omitted;
+use filesystem::device::SharedFileSystem;
+use filesystem::{CrashModel, Inode, Timestamp, Tree};
+use host::settings::Text;
+use host::{Host, LinePattern, Members};
 pub(crate) use placeholders::Placeholders;
 pub use project::{PROJECT_MOUNT, Project};
 pub use shebang::Shebang;
+use util::{Invalid, invalid};
 pub use volumes::{Volume, VolumeSource, escape_option};
 
 use crate::boot::{Shutdown, StopCondition};
@@ -42,7 +43,6 @@ use crate::controller::Controller;
 use crate::net::contacts::ServerContacts;
 use crate::net::hosts::ExtraHosts;
 use crate::{Journal, Program};
-use copy::Fidelity;
 
 host::settings! {
     /// The user's project, from which a command's files come.
@@ -62,23 +62,23 @@ host::settings! {
 
 impl ProjectSettings {
     /// The directory to which relative paths refer.
-    pub fn directory(&self) -> Result<PathBuf, String> {
+    pub fn directory(&self) -> Result<PathBuf, Invalid> {
         match self.project.0.as_str() {
             "" => std::env::current_dir()
-                .map_err(|error| format!("cannot determine the current directory: {error}")),
-            path => {
-                Path::new(path).canonicalize().map_err(|error| format!("project `{path}`: {error}"))
-            }
+                .map_err(|error| invalid!("cannot determine the current directory: {error}")),
+            path => Path::new(path)
+                .canonicalize()
+                .map_err(|error| invalid!("project `{path}`: {error}")),
         }
     }
 
     /// The executable of the command `line`, or an error if it cannot run in the simulator.
-    pub fn find_executable(&self, line: &str) -> Result<PathBuf, String> {
+    pub fn find_executable(&self, line: &str) -> Result<PathBuf, Invalid> {
         command::find_with(line, self)
     }
 
     /// Like [`Self::find_executable`], and rejects a line that is meant for a shell.
-    pub fn validate_without_shell(&self, line: &str) -> Result<(), String> {
+    pub fn validate_without_shell(&self, line: &str) -> Result<(), Invalid> {
         reject_shell_operators(line)?;
         self.find_executable(line).map(drop)
     }
@@ -100,7 +100,7 @@ impl ProjectSettings {
 
     /// Checks that the command `line` can run, and that the directory can be copied if requested.
     /// An empty line is accepted, because settings are also checked one at a time.
-    pub fn validate(&self, line: &str) -> Result<(), String> {
+    pub fn validate(&self, line: &str) -> Result<(), Invalid> {
         if line.is_empty() {
             return Ok(());
         }
@@ -113,7 +113,7 @@ impl ProjectSettings {
 }
 
 /// Fails if `line` is meant for a shell.
-pub(crate) fn reject_shell_operators(line: &str) -> Result<(), String> {
+pub(crate) fn reject_shell_operators(line: &str) -> Result<(), Invalid> {
     let words = shlex::split(line).unwrap_or_default();
     let is_unquoted = |operator: &&str| {
         words.iter().any(|word| word == operator)
@@ -122,7 +122,7 @@ pub(crate) fn reject_shell_operators(line: &str) -> Result<(), String> {
     if let Some(operator) =
         ["&&", "||", "|", "&", ";", "<", ">", ">>"].into_iter().find(is_unquoted)
     {
-        return Err(format!(
+        return Err(invalid!(
             "no shell interprets the `{operator}` in `{line}`; write `sh -c '...'`"
         ));
     }
@@ -130,12 +130,12 @@ pub(crate) fn reject_shell_operators(line: &str) -> Result<(), String> {
 }
 
 /// This process's variable `name`, as `NAME=value`.
-pub(crate) fn own_variable(name: &str) -> Result<String, String> {
+pub(crate) fn own_variable(name: &str) -> Result<String, Invalid> {
     match std::env::var(name) {
         Ok(value) => Ok(format!("{name}={value}")),
-        Err(VarError::NotPresent) => Err(format!("set {name} in the environment")),
+        Err(VarError::NotPresent) => Err(invalid!("set {name} in the environment")),
         // The error's own text has the value.
-        Err(VarError::NotUnicode(_)) => Err(format!("the value of {name} is not UTF-8")),
+        Err(VarError::NotUnicode(_)) => Err(invalid!("the value of {name} is not UTF-8")),
     }
 }
 
@@ -180,7 +180,7 @@ impl Launch {
         me: &str,
         members: &Members,
         settings: &ProjectSettings,
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, Invalid> {
         command::prepare(line, &Placeholders::without_scenario(me, members), settings)
     }
 
@@ -190,7 +190,7 @@ impl Launch {
         host: &Host,
         members: &Members,
         settings: &ProjectSettings,
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, Invalid> {
         command::prepare(line, &Placeholders::of_host(host, members), settings)
     }
 
@@ -278,7 +278,7 @@ impl Launch {
 
     /// Like [`Self::set_variable`], but a bare `NAME` gets this process's value if there is one, as with
     /// `docker run --env`.
-    pub fn set_or_pass_variable(&mut self, variable: &str) -> Result<(), String> {
+    pub fn set_or_pass_variable(&mut self, variable: &str) -> Result<(), Invalid> {
         if variable.contains('=') || std::env::var_os(variable).is_none() {
             self.set_variable(variable);
         } else {

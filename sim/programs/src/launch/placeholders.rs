@@ -13,6 +13,7 @@
 
 use host::program::ScenarioNames;
 use host::{Host, Member, Members};
+use util::Invalid;
 
 /// The values of the placeholders on one host.
 pub struct Placeholders<'a> {
@@ -47,7 +48,7 @@ impl<'a> Placeholders<'a> {
     }
 
     /// Like [`Self::split`], for a line that must have a command.
-    pub fn split_command(&self, line: &str) -> Result<Vec<String>, String> {
+    pub fn split_command(&self, line: &str) -> Result<Vec<String>, Invalid> {
         super::command::require_command(line, self.split(line))
     }
 

@@ -1,6 +1,7 @@
 //! Looks up the user of a container in its image, as Docker does. Source: passwd(5), group(5).
 
 use images::Image;
+use util::Invalid;
 
 use crate::process::credentials::Credentials;
 
@@ -10,7 +11,7 @@ pub fn look_up(
     image: &Image,
     name: &str,
     added_groups: &str,
-) -> Result<(Credentials, String), String> {
+) -> Result<(Credentials, String), Invalid> {
     let read = |path: &str| {
         String::from_utf8_lossy(&image.read(path.as_ref()).unwrap_or_default()).into_owned()
     };
@@ -22,7 +23,7 @@ fn look_up_in(
     group: &str,
     name: &str,
     added_groups: &str,
-) -> Result<(Credentials, String), String> {
+) -> Result<(Credentials, String), Invalid> {
     let group_id = |name| {
         find(group, name).map(|(id, _)| id).ok_or(format!("/etc/group has no group `{name}`"))
     };
@@ -76,7 +77,7 @@ mod tests {
         assert_eq!(look_up("70:ssl").unwrap(), "70 5 [5] /app");
         assert_eq!(look_up("1234").unwrap(), "1234 0 [0] /");
         assert_eq!(look_up("1234 ssl 99").unwrap(), "1234 0 [0, 5, 99] /");
-        assert_eq!(look_up("web").unwrap_err(), "/etc/passwd has no user `web`");
-        assert_eq!(look_up("app:web").unwrap_err(), "/etc/group has no group `web`");
+        assert_eq!(look_up("web").unwrap_err(), "/etc/passwd has no user `web`".into());
+        assert_eq!(look_up("app:web").unwrap_err(), "/etc/group has no group `web`".into());
     }
 }

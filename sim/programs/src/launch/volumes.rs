@@ -7,6 +7,7 @@ use filesystem::Attributes;
 use host::settings::Setting;
 use host::unit::Size;
 use util::directories::holds_dependencies;
+use util::{Invalid, invalid};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::copy;
@@ -78,11 +79,11 @@ impl Volume {
         root.gid = gid.unwrap_or(root.gid);
     }
 
-    fn set_option(&mut self, option: &str) -> Result<(), String> {
+    fn set_option(&mut self, option: &str) -> Result<(), Invalid> {
         let (key, value) = option.split_once('=').unwrap_or((option, ""));
         let value = unescape_option(value);
         let number = |radix| {
-            u32::from_str_radix(&value, radix).map_err(|_| format!("`{option}` needs a number"))
+            u32::from_str_radix(&value, radix).map_err(|_| invalid!("`{option}` needs a number"))
         };
         let options = &mut self.options;
         match key {
@@ -90,11 +91,11 @@ impl Volume {
             "nocopy" => options.starts_empty = true,
             "noexec" => options.forbids_exec = true,
             "share" if is_file_name(&value) => options.shared_name = Some(value),
-            "share" => return Err(format!("`{option}` needs a name without `/`")),
+            "share" => return Err(invalid!("`{option}` needs a name without `/`")),
             "subpath" if Path::new(&value).components().all(is_name) => {
                 options.subpath = value.into()
             }
-            "subpath" => return Err(format!("`{option}` must be a relative path without `..`")),
+            "subpath" => return Err(invalid!("`{option}` must be a relative path without `..`")),
             "from_image" => options.origin_image = Some(value),
             "from_path" => options.origin_path = value.into(),
             "size" => options.size_bytes = Some(Size::parse(&value, "")?.0),
@@ -102,12 +103,12 @@ impl Volume {
             "uid" => options.uid = Some(number(10)?),
             "gid" => options.gid = Some(number(10)?),
             "text" if self.source == VolumeSource::Disk => self.source = VolumeSource::Text(value),
-            _ => return Err(format!("`{option}` is not an option of this mount")),
+            _ => return Err(invalid!("`{option}` is not an option of this mount")),
         }
         Ok(())
     }
 
-    fn check_options(&self) -> Result<(), String> {
+    fn check_options(&self) -> Result<(), Invalid> {
         let VolumeOptions { shared_name, subpath, size_bytes, .. } = &self.options;
         match self.source {
             VolumeSource::Text(_) if shared_name.is_some() => Err("`text` cannot be shared".into()),
@@ -158,13 +159,13 @@ pub fn shared_names(text: &str) -> Vec<String> {
     options.filter_map(|it| it.strip_prefix("share=")).map(unescape_option).collect()
 }
 
-pub fn parse(text: &str, directory: &Path) -> Result<Vec<Volume>, String> {
+pub fn parse(text: &str, directory: &Path) -> Result<Vec<Volume>, Invalid> {
     let words = shlex::split(text).ok_or("volumes: unclosed quotation mark")?;
     let volumes = words.iter().map(|word| parse_one(word, directory));
-    volumes.collect::<Result<_, _>>().map_err(|why| format!("volumes: {why}"))
+    volumes.collect::<Result<_, _>>().map_err(|why| invalid!("volumes: {why}"))
 }
 
-fn parse_one(word: &str, directory: &Path) -> Result<Volume, String> {
+fn parse_one(word: &str, directory: &Path) -> Result<Volume, Invalid> {
     let (mount, options) = split_options(word);
     let (source, target) = match mount.rsplit_once(":/") {
         Some(("tmpfs", target)) => (VolumeSource::Tmpfs, target),
@@ -174,16 +175,16 @@ fn parse_one(word: &str, directory: &Path) -> Result<Volume, String> {
                 real.and_then(
                     |real| if real.is_dir() { real.read_dir().map(|_| real) } else { Ok(real) },
                 );
-            (VolumeSource::Bind(readable.map_err(|error| format!("`{source}`: {error}"))?), target)
+            (VolumeSource::Bind(readable.map_err(|error| invalid!("`{source}`: {error}"))?), target)
         }
         None => (VolumeSource::Disk, mount.strip_prefix('/').unwrap_or_default()),
     };
     if target.is_empty() && word != "/:ro" {
-        return Err(format!("`{word}` is not SOURCE:/TARGET, /TARGET or tmpfs:/TARGET"));
+        return Err(invalid!("`{word}` is not SOURCE:/TARGET, /TARGET or tmpfs:/TARGET"));
     }
     let mut volume = Volume { source, target: Path::new("/").join(target), ..Volume::default() };
     let applied = options.iter().try_for_each(|option| volume.set_option(option));
-    applied.and_then(|()| volume.check_options()).map_err(|why| format!("`{mount}`: {why}"))?;
+    applied.and_then(|()| volume.check_options()).map_err(|why| invalid!("`{mount}`: {why}"))?;
     Ok(volume)
 }
 
@@ -234,7 +235,7 @@ mod tests {
     use super::*;
 
     fn parsed(word: &str) -> Result<Volume, String> {
-        parse_one(word, Path::new("/"))
+        Ok(parse_one(word, Path::new("/"))?)
     }
 
     #[test]

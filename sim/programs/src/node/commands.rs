@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use util::Invalid;
+
 use super::{Node, NodeSettings, Readiness};
 use crate::companions::{CommandProbe, Probe};
 use crate::launch::{Placeholders, files};
@@ -24,7 +26,7 @@ impl Node<'_> {
     }
 
     /// Prepares a command with the host's environment and working directory.
-    fn launch(&self, line: &str, role: Role) -> Result<Launch, String> {
+    fn launch(&self, line: &str, role: Role) -> Result<Launch, Invalid> {
         let NodeSettings {
             config,
             project,
@@ -88,7 +90,7 @@ impl Node<'_> {
     }
 
     /// Like [`Self::launch`], with the files for a new disk.
-    fn launch_with_files(&self, line: &str, role: Role) -> Result<Launch, String> {
+    fn launch_with_files(&self, line: &str, role: Role) -> Result<Launch, Invalid> {
         let NodeSettings { config, project, service, .. } = self.settings;
         let directory = project.directory()?;
         let placeholders = Placeholders::of_host(self.host, self.members);

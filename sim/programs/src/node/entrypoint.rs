@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use host::settings::Text;
 use images::ImageConfig;
+use util::{Invalid, invalid};
 
 use crate::abi::Signal;
 use crate::boot::Shutdown;
@@ -33,9 +34,9 @@ impl EntrypointSettings {
         image: &ImageConfig,
         run: &str,
         split: impl Fn(&str) -> Option<Vec<String>>,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Invalid> {
         let words = |line: &str, default: &[String]| match split(line) {
-            None => Err(format!("unclosed quotation mark in `{line}`")),
+            None => Err(invalid!("unclosed quotation mark in `{line}`")),
             Some(words) if words.is_empty() => Ok(default.to_vec()),
             Some(words) if words == [""] => Ok(Vec::new()),
             Some(words) => Ok(words),
@@ -44,7 +45,7 @@ impl EntrypointSettings {
         Ok([words(&self.entrypoint.0, &image.entrypoint)?, words(run, default_command)?].concat())
     }
 
-    pub fn shutdown(&self, image: Option<&ImageConfig>) -> Result<Shutdown, String> {
+    pub fn shutdown(&self, image: Option<&ImageConfig>) -> Result<Shutdown, Invalid> {
         let own = Some(&self.stop_signal.0).filter(|name| !name.is_empty());
         let signal = match own.or_else(|| image?.stop_signal.as_ref()) {
             Some(name) => {

@@ -7,6 +7,7 @@ use host::LinePattern;
 use host::settings::{Setting, SettingField, Settings, Text};
 use host::simulated::addresses::Networks;
 use host::simulated::services::{Dependencies, RestartPolicy, ServiceSpec};
+use util::{Invalid, invalid};
 
 use super::entrypoint::EntrypointSettings;
 use super::health::HealthSettings;
@@ -188,9 +189,9 @@ impl Setting for Readiness {
 
 impl ServiceSettings {
     /// The variables of `pass_env`, as `NAME=value`.
-    pub(super) fn passed_variables(&self) -> Result<Vec<String>, String> {
+    pub(super) fn passed_variables(&self) -> Result<Vec<String>, Invalid> {
         let variables = self.pass_env.0.split_whitespace().map(own_variable);
-        variables.collect::<Result<_, _>>().map_err(|why| format!("pass_env: {why}"))
+        variables.collect::<Result<_, _>>().map_err(|why| invalid!("pass_env: {why}"))
     }
 
     pub(super) fn sidecar_lines(&self) -> impl Iterator<Item = &str> {
@@ -259,7 +260,7 @@ impl SupervisionSettings {
         aliases.chain([self.hostname.0.as_str()]).filter(|name| !name.is_empty())
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Invalid> {
         let is_valid = |name: &&str| {
             let name = name.replace("{id}", "1").replace("{#}", "1").replace("{host}", "n1");
             name.split('.').all(|label| (1..=LABEL_BYTES_MAX).contains(&label.len()))
@@ -267,10 +268,10 @@ impl SupervisionSettings {
         };
         match self.names().find(|name| !is_valid(name)) {
             Some(name) => {
-                Err(format!("`{name}` is not a host name; use letters, digits, `-`, `_` and `.`"))
+                Err(invalid!("`{name}` is not a host name; use letters, digits, `-`, `_` and `.`"))
             }
             None if self.hostname.0.len() > LABEL_BYTES_MAX => {
-                Err(format!("`hostname` is longer than {LABEL_BYTES_MAX} bytes"))
+                Err(invalid!("`hostname` is longer than {LABEL_BYTES_MAX} bytes"))
             }
             None => Ok(()),
         }
@@ -333,8 +334,11 @@ impl Settings for NodeSettings {
 impl Config {
     /// Checks that each command can run, that the sources in `files` exist, and that `folder` is
     /// absolute.
-    pub fn validate(config: &Config) -> Result<(), String> {
-        validate_node_settings(&NodeSettings { config: config.clone(), ..NodeSettings::default() })
+    pub fn validate(config: &Config) -> Result<(), Invalid> {
+        Ok(validate_node_settings(&NodeSettings {
+            config: config.clone(),
+            ..NodeSettings::default()
+        })?)
     }
 }
 
@@ -378,7 +382,7 @@ pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
     }
 }
 
-fn validate_commands(settings: &NodeSettings) -> Result<(), String> {
+fn validate_commands(settings: &NodeSettings) -> Result<(), Invalid> {
     let NodeSettings { config, project, service, image, entrypoint, .. } = settings;
     if image.has_image()
         && let Some(container) = image.open(&project.directory()?)?

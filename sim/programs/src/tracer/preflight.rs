@@ -7,6 +7,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
+use util::{Invalid, invalid};
+
 use super::confined::is_confined;
 use super::{HostPid, Memory, child, reap, seccomp, sys};
 use crate::abi::Signal;
@@ -16,17 +18,17 @@ const KERNEL_MIN: [u32; 2] = [5, 9];
 const UNCONFINED: &str = "start the container with `--security-opt seccomp=unconfined`";
 
 /// Fails, with the reason and what to do, if this machine cannot run programs.
-pub fn check_machine() -> Result<(), String> {
+pub fn check_machine() -> Result<(), Invalid> {
     static RESULT: LazyLock<Result<(), String>> = LazyLock::new(|| {
         let facts = Facts::read();
         // An emulator may abort on the trial's `clone`.
         let trial =
             if facts.is_emulated { Err(io::ErrorKind::Unsupported.into()) } else { trial() };
-        trial.map_err(|error| {
-            format!("this machine cannot run programs: {}", facts.explain(&error.to_string()))
-        })
+        Ok(trial.map_err(|error| {
+            invalid!("this machine cannot run programs: {}", facts.explain(&error.to_string()))
+        })?)
     });
-    RESULT.clone()
+    Ok(RESULT.clone()?)
 }
 
 fn trial() -> io::Result<()> {

@@ -15,6 +15,7 @@ use seed::registry::Registry;
 use seed::scenario::{Compare, Symptom};
 use serde::Deserialize;
 use serde_json::Value;
+use util::{Invalid, invalid};
 
 /// The metrics and check violations that the user observed.
 #[derive(Default)]
@@ -55,7 +56,7 @@ impl UserObservations {
 
     /// Compares the observations with `symptoms`. Fails if a metric's unit differs from its
     /// symptom's.
-    pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomComparison, String> {
+    pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomComparison, Invalid> {
         let mut similarity = SymptomComparison::default();
         for text in symptoms {
             let holds = match Compare::split(text) {
@@ -63,7 +64,9 @@ impl UserObservations {
                     let metric = self.metrics.iter().find(|metric| metric.name == name);
                     let holds = metric.map(|metric| Symptom::holds(compare, value, metric));
                     holds.transpose().map_err(|_| {
-                        format!("{name}: wrong or missing unit; expected a value such as `{value}`")
+                        invalid!(
+                            "{name}: wrong or missing unit; expected a value such as `{value}`"
+                        )
                     })?
                 }
                 None => self

@@ -11,6 +11,7 @@
 //! author may have rounded to hundreds.
 
 use host::unit::{nanos, parse_duration, parse_size};
+use util::{Invalid, invalid};
 
 /// What kind of quantity a figure is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +58,7 @@ pub struct PrintedFigure {
 
 impl PrintedFigure {
     /// Parses a number with its unit.
-    pub fn parse(text: &str) -> Result<PrintedFigure, String> {
+    pub fn parse(text: &str) -> Result<PrintedFigure, Invalid> {
         let invalid = || {
             format!(
                 "`{text}` is not a figure; write it as printed, for example 4.9, 942MB or 268ms"
@@ -82,7 +83,7 @@ impl PrintedFigure {
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if whole.is_empty() || fraction.contains('.') || number.ends_with('.') || number.len() > 16
         {
-            return Err(invalid());
+            return Err(invalid().into());
         }
         let mantissa = format!("{whole}{fraction}").parse().map_err(|_| invalid())?;
         let one_unit = format!("1{unit}");
@@ -93,7 +94,7 @@ impl PrintedFigure {
             _ if unit == "%" => (1, Dimension::Number),
             (Ok(time), _) => (nanos(time), Dimension::Time),
             (_, Ok(size)) => (size.0, Dimension::Bytes),
-            _ => return Err(format!("{} (unknown unit `{unit}`)", invalid())),
+            _ => return Err(invalid!("{} (unknown unit `{unit}`)", invalid())),
         };
         let decimal_places = fraction.len() as u32 + if unit == "%" { 2 } else { 0 };
         Ok(PrintedFigure {
@@ -128,7 +129,7 @@ impl PrintedFigure {
     }
 
     /// Returns the value of a plain number, or an error for a time or a size.
-    fn into_plain_number(self) -> Result<f64, String> {
+    fn into_plain_number(self) -> Result<f64, Invalid> {
         match self.dimension {
             Dimension::Number => Ok(self.value()),
             _ => Err("expected a number without a unit, but the figure is a time or a size".into()),
@@ -175,19 +176,19 @@ pub enum PublishedValue {
 
 impl PublishedValue {
     /// Parses a value as a report prints it.
-    pub fn parse(text: &str) -> Result<PublishedValue, String> {
+    pub fn parse(text: &str) -> Result<PublishedValue, Invalid> {
         let text = text.trim();
         if text.contains("->") {
             let figures: Vec<PrintedFigure> =
                 text.split("->").map(PrintedFigure::parse).collect::<Result<_, _>>()?;
             let same_dimension = figures.iter().all(|f| f.dimension == figures[0].dimension);
             if !same_dimension {
-                return Err(format!(
+                return Err(invalid!(
                     "`{text}`: all figures of an ordering must have one kind of unit"
                 ));
             }
             if figures.windows(2).any(|pair| pair[0].value() == pair[1].value()) {
-                return Err(format!("`{text}`: adjacent figures of an ordering must differ"));
+                return Err(invalid!("`{text}`: adjacent figures of an ordering must differ"));
             }
             return Ok(PublishedValue::Order(figures));
         }
@@ -206,7 +207,7 @@ impl PublishedValue {
             if lacks_unit { format!("{}{}", from.trim(), to.unit) } else { from.to_string() };
         let from = PrintedFigure::parse(&from)?;
         if from.dimension != to.dimension || from.value() >= to.value() {
-            return Err(format!("`{text}`: a range must be ascending and have one kind of unit"));
+            return Err(invalid!("`{text}`: a range must be ascending and have one kind of unit"));
         }
         Ok(PublishedValue::Range(from, to))
     }
@@ -247,7 +248,7 @@ pub fn is_same_quantity(published: &str, effective: &str) -> bool {
         || are_equal_when_parsed(published, effective, parse_size)
         || are_equal_when_parsed(published, effective, host::unit::parse_rate)
         || are_equal_when_parsed(published, effective, |text| {
-            PrintedFigure::parse(text)?.into_plain_number()
+            Ok(PrintedFigure::parse(text)?.into_plain_number()?)
         })
 }
 

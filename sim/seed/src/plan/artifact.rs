@@ -230,10 +230,10 @@ fn read_plan_table(reader: &mut SettingsReader<'_>) -> Plan {
 }
 
 /// Reads and parses an optional key of `[plan]`.
-fn read_plan_value<T>(
+fn read_plan_value<T, E: Into<String>>(
     reader: &mut SettingsReader<'_>,
     name: &str,
-    parse: impl Fn(&str) -> Result<T, String>,
+    parse: impl Fn(&str) -> Result<T, E>,
 ) -> Option<T> {
     let text = reader.read_scalar("plan", name)?;
     parse(&text).map_err(|why| reader.add_problem(&format!("plan.{name}"), why)).ok()

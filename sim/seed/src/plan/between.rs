@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use config::doc::{EffectiveSetting, RawValue, SettingsReader};
 use host::settings::Setting;
+use util::{Invalid, invalid};
 
 use super::names::is_host_name;
 
@@ -78,7 +79,8 @@ impl HostGroups {
         };
         let value = items.into_iter().map(text).collect::<Vec<_>>().join(",");
         r.accept_below(&key);
-        let groups = HostGroups::parse(&value, "").and_then(|groups| groups.validate_hosts(nodes));
+        let groups =
+            HostGroups::parse(&value, "").and_then(|groups| Ok(groups.validate_hosts(nodes)?));
         r.effective.push(EffectiveSetting { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {
@@ -93,17 +95,17 @@ impl HostGroups {
         groups.map_err(|why| r.add_problem(&key, why)).ok()
     }
 
-    fn validate_hosts(self, nodes: u64) -> Result<HostGroups, String> {
+    fn validate_hosts(self, nodes: u64) -> Result<HostGroups, Invalid> {
         let known = |name: &String| {
             HOST_ROLE_KEYWORDS.contains(&name.as_str()) || is_host_name(name, nodes)
         };
         match self.0.iter().flatten().find(|name| !known(name)) {
             Some(name) => {
-                Err(format!("`{name}` is not leader, follower, or a host from n1 to n{nodes}"))
+                Err(invalid!("`{name}` is not leader, follower, or a host from n1 to n{nodes}"))
             }
             None if self.0.is_empty() => {
                 Err("no hosts are listed; expected at least two groups, such as [\"n1\", \"n3\"]"
-                    .to_string())
+                    .into())
             }
             None => Ok(self),
         }

@@ -1,5 +1,7 @@
 //! Host names and counts in a plan.
 
+use util::{Invalid, invalid};
+
 /// Returns whether `name` is one of `n1` to `n<nodes>`.
 pub(crate) fn is_node_name(name: &str, nodes: u64) -> bool {
     let number = name.strip_prefix('n').and_then(|n| n.parse::<u64>().ok());
@@ -18,12 +20,12 @@ pub(crate) fn is_host_name(name: &str, nodes: u64) -> bool {
 }
 
 /// Parses a count, or a range of counts, within `low..=high`.
-pub(super) fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64, u64), String> {
+pub(super) fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64, u64), Invalid> {
     let parse_count = |s: &str| {
         let n: u64 =
-            s.trim().parse().map_err(|_| format!("`{}` is not a whole number", s.trim()))?;
+            s.trim().parse().map_err(|_| invalid!("`{}` is not a whole number", s.trim()))?;
         if n < low || n > high {
-            return Err(format!("`{}` is out of range; allowed: {low} to {high}", s.trim()));
+            return Err(invalid!("`{}` is out of range; allowed: {low} to {high}", s.trim()));
         }
         Ok(n)
     };
@@ -32,7 +34,7 @@ pub(super) fn parse_count_range(text: &str, low: u64, high: u64) -> Result<(u64,
         None => (parse_count(text)?, parse_count(text)?),
     };
     if a > b {
-        Err(format!("range `{text}` starts after it ends; write LOW..HIGH"))
+        Err(invalid!("range `{text}` starts after it ends; write LOW..HIGH"))
     } else {
         Ok((a, b))
     }

@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use host::Rng;
 use host::settings::Setting;
-use host::unit::{Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show_duration};
-use host::unit::{show_ratio, show_size};
+use host::unit::{
+    Ratio, Size, nanos, parse_duration, parse_ratio, parse_size, show_duration, show_ratio,
+    show_size,
+};
+use util::{Invalid, invalid};
 
 use crate::fault::NodeSettingOverrides;
 use crate::registry::Definition;
@@ -41,24 +44,24 @@ pub(super) fn validate_param_spec<T>(
     definition: &Definition<T>,
     name: &str,
     text: &str,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let validate = |value: &str| definition.validate_param(name, value.trim());
     // A range inside a change of node settings is passed on unsampled. The node samples it itself.
     let is_verbatim =
         definition.fields.iter().any(|f| f.name == name && f.kind == NodeSettingOverrides::KIND);
     let range = |choice| str::split_once(choice, "..").filter(|_| !is_verbatim);
     text.split('|').map(str::trim).try_for_each(|choice| match range(choice) {
-        None => validate(choice),
+        None => Ok(validate(choice)?),
         Some((low, high)) => {
             validate(low)?;
             validate(high)?;
             match parse_range(choice) {
-                None => Err(format!(
+                None => Err(invalid!(
                     "cannot sample from `{choice}`; a range needs two durations, percentages, \
                      sizes or counts"
                 )),
                 Some((low, high, _)) if low > high => {
-                    Err(format!("range `{choice}` starts after it ends; write LOW..HIGH"))
+                    Err(invalid!("range `{choice}` starts after it ends; write LOW..HIGH"))
                 }
                 Some(_) => Ok(()),
             }
@@ -122,7 +125,11 @@ mod tests {
 
     fn validate_fixture_param(name: &str, text: &str) -> Result<(), String> {
         let run = |_, _: AllTypesSettings, _| std::future::pending();
-        validate_param_spec(&define_node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
+        Ok(validate_param_spec(
+            &define_node("w", "A word.", &[], &[], |_| Ok(()), run),
+            name,
+            text,
+        )?)
     }
 
     fn seeded_rng(key: u8) -> host::Rng {

@@ -1,5 +1,7 @@
 //! The `on` key of a `[[fault]]`.
 
+use util::{Invalid, invalid};
+
 use super::names::is_host_name;
 
 /// Selects the hosts that a fault targets (the `on` key).
@@ -26,7 +28,7 @@ pub enum Selector {
 
 impl Selector {
     /// Parses a selector for a cluster of `nodes` hosts.
-    pub fn parse(text: &str, nodes: u64) -> Result<Selector, String> {
+    pub fn parse(text: &str, nodes: u64) -> Result<Selector, Invalid> {
         Ok(match text {
             "leader" => Selector::Leader,
             "follower" => Selector::Follower,
@@ -38,7 +40,7 @@ impl Selector {
             _ => {
                 let names: Vec<String> = text.split(',').map(|s| s.trim().to_string()).collect();
                 if names.iter().any(|s| !is_host_name(s, nodes)) {
-                    return Err(format!(
+                    return Err(invalid!(
                         "unknown target `{text}`; expected leader, follower, one, minority, \
                          majority, each, there, {{GROUP}}, a client such as c1, or a host from n1 to n{nodes}"
                     ));

@@ -17,6 +17,7 @@ use hardware::draw::RandomStreams;
 use host::Rng;
 use host::settings::suggest_spelling;
 use host::unit::{DurationRange, Ratio, nanos, parse_duration_range};
+use util::{Invalid, invalid};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::Time;
@@ -57,20 +58,20 @@ enum DurationSpec {
 
 impl FaultDurationSpec {
     /// Parses `20ms..2s`, `around`, or several of these separated by `|`.
-    pub fn parse(text: &str, swarm: &Swarm) -> Result<FaultDurationSpec, String> {
+    pub fn parse(text: &str, swarm: &Swarm) -> Result<FaultDurationSpec, Invalid> {
         let parse_one = |text: &str| match text.trim() {
             AROUND_TIMEOUT_KEYWORD if swarm.around.is_empty() => {
                 Err("`around` needs a list of timeouts; name their keys in `[swarm] around = \
                      [KEY, ..]`"
-                    .to_string())
+                    .into())
             }
             AROUND_TIMEOUT_KEYWORD => Ok(DurationSpec::AroundTimeout),
-            text if suggest_spelling(text, [AROUND_TIMEOUT_KEYWORD]).is_some() => {
-                Err(format!("`{text}` is not a duration; did you mean `{AROUND_TIMEOUT_KEYWORD}`?"))
-            }
+            text if suggest_spelling(text, [AROUND_TIMEOUT_KEYWORD]).is_some() => Err(invalid!(
+                "`{text}` is not a duration; did you mean `{AROUND_TIMEOUT_KEYWORD}`?"
+            )),
             text => match parse_duration_range(text)? {
                 span if span.max > MAX_FAULT_DURATION => {
-                    Err(format!("`{text}` is longer than the maximum of one day"))
+                    Err(invalid!("`{text}` is longer than the maximum of one day"))
                 }
                 span => Ok(DurationSpec::Range(span)),
             },

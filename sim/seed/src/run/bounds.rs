@@ -1,6 +1,7 @@
 //! Compares the metrics of a finished run with the scenario's `check.bounds`.
 
 use record::evidence::{CheckEvidence, ViolationKind};
+use util::{Invalid, invalid};
 
 use super::metrics::format_metric;
 use crate::Time;
@@ -32,7 +33,7 @@ pub(super) fn check_bounds(
     measured: &Measured<'_>,
     history: &mut History,
     evidence: &mut CheckEvidence,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut compared = 0;
     for Bound { text, metric: name, compare, value } in bounds {
         let Some(metric) = measured.metrics.iter().find(|metric| metric.name == name) else {
@@ -47,7 +48,7 @@ pub(super) fn check_bounds(
             continue;
         };
         let holds = Symptom::holds(*compare, value, metric)
-            .map_err(|why| format!("{BOUNDS_KEY}: `{text}`: {why}"))?;
+            .map_err(|why| invalid!("{BOUNDS_KEY}: `{text}`: {why}"))?;
         compared += 1;
         // Less load gives less throughput in any system, so shrinking must not take it for the bug.
         let is_too_low = *compare != Compare::AtMost

@@ -21,6 +21,12 @@ pub enum RunError {
 
 impl std::error::Error for RunError {}
 
+impl From<util::Invalid> for RunError {
+    fn from(why: util::Invalid) -> RunError {
+        RunError::InvalidInput(why.into())
+    }
+}
+
 impl From<String> for RunError {
     fn from(why: String) -> RunError {
         RunError::InvalidInput(why)

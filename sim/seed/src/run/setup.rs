@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hardware::draw::RandomStreams;
 use host::unit::nanos;
+use util::{Invalid, invalid};
 
 use super::options::Options;
 use crate::Time;
@@ -31,7 +32,7 @@ pub(super) fn plan_faults(
 
     options: &Options,
     streams: &RandomStreams,
-) -> Result<(Vec<FaultPlanEntry>, usize), String> {
+) -> Result<(Vec<FaultPlanEntry>, usize), Invalid> {
     let entries = &scenario.faults;
     let Some(plan) = &options.plan else {
         let has_final_fault = draws_final_fault(scenario, options.seed);
@@ -82,11 +83,11 @@ pub(super) fn build_active_checks(
     scenario: &Scenario,
     registry: &Registry,
     mute: &[String],
-) -> Result<Vec<ActiveCheck>, String> {
+) -> Result<Vec<ActiveCheck>, Invalid> {
     for name in mute {
         if registry.check(name).is_none() {
             let hint = did_you_mean(name, registry.checks.iter().map(|c| c.word));
-            return Err(format!("cannot mute unknown check `{name}`{hint}"));
+            return Err(invalid!("cannot mute unknown check `{name}`{hint}"));
         }
     }
     let expected = |name: &str| {
@@ -119,13 +120,13 @@ pub(super) fn build_run_setup(
     faults: &[FaultPlanEntry],
     plan: &Plan,
     options: &Options,
-) -> Result<EngineConfig, String> {
+) -> Result<EngineConfig, Invalid> {
     let with_action = |entry: &FaultPlanEntry| Ok((entry.clone(), make_fault(registry, entry)?));
-    let fault_plan = faults.iter().map(with_action).collect::<Result<_, String>>()?;
+    let fault_plan = faults.iter().map(with_action).collect::<Result<_, Invalid>>()?;
     for fault in &plan.exact {
         for host in &fault.hosts {
             check_client_target(host, &scenario.workloads)
-                .map_err(|why| format!("the plan's fault `{}`: {why}", fault.kind))?;
+                .map_err(|why| invalid!("the plan's fault `{}`: {why}", fault.kind))?;
         }
     }
     let mut loads = Vec::new();
@@ -211,7 +212,7 @@ pub(super) fn build_run_setup(
 pub(super) fn health_check_of(
     scenario: &Scenario,
     registry: &Registry,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Invalid> {
     find_check(scenario, registry, |check| check.watches_health())
 }
 
@@ -255,7 +256,7 @@ fn find_check(
     scenario: &Scenario,
     registry: &Registry,
     needs_phases: fn(&dyn crate::check::Check) -> bool,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Invalid> {
     for named in &scenario.checks {
         let definition =
             registry.check(&named.word).expect("the check was validated with the scenario");
@@ -269,8 +270,8 @@ fn find_check(
 fn make_fault(
     registry: &Registry,
     entry: &FaultPlanEntry,
-) -> Result<Arc<dyn crate::fault::Fault>, String> {
+) -> Result<Arc<dyn crate::fault::Fault>, Invalid> {
     let (kind, params) = entry.kind_and_params();
-    let definition = registry.fault(kind).ok_or_else(|| format!("unknown fault `{kind}`"))?;
-    definition.make(params).map_err(|(key, why)| format!("{kind}.{key}: {why}"))
+    let definition = registry.fault(kind).ok_or_else(|| invalid!("unknown fault `{kind}`"))?;
+    definition.make(params).map_err(|(key, why)| invalid!("{kind}.{key}: {why}"))
 }

@@ -9,6 +9,7 @@ use host::Wall;
 use performance::critical_path::stop_tracing;
 use record::evidence::{CheckEvidence, NoteKind, RunNote, TestMistakeKind};
 use util::certificates::{certificate_hint, rejects_certificate};
+use util::{Invalid, invalid};
 
 use super::bounds::{Measured, check_bounds};
 use super::fault_effects::{self, MISSED_CLOCK_FAULT};
@@ -318,7 +319,7 @@ fn evaluate_symptoms(
     plan: &Plan,
     history: &History,
     metrics: &[Measure],
-) -> Result<Vec<SymptomResult>, String> {
+) -> Result<Vec<SymptomResult>, Invalid> {
     let Some(shows) = &scenario.shows else { return Ok(Vec::new()) };
     let evaluate = |(text, symptom): &(String, Symptom)| {
         let (value, holds) = match symptom {
@@ -332,7 +333,7 @@ fn evaluate_symptoms(
                         let holds = Symptom::holds(*compare, value, m);
                         (
                             format_metric(m),
-                            holds.map_err(|why| format!("shows.symptoms: `{text}`: {why}"))?,
+                            holds.map_err(|why| invalid!("shows.symptoms: `{text}`: {why}"))?,
                         )
                     }
                     // Some metrics need an acknowledged write. Without one, either the run is
@@ -344,7 +345,7 @@ fn evaluate_symptoms(
                     }
                     None => {
                         let hint = did_you_mean(name, metrics.iter().map(|m| m.name));
-                        return Err(format!(
+                        return Err(invalid!(
                             "shows.symptoms: `{text}`: a run has only the metrics that apply to \
                              its node and its workloads, and this one has no `{name}`{hint}"
                         ));

@@ -1,6 +1,7 @@
 //! `check.bounds`: limits on metrics, which fail a run that exceeds them.
 
 use config::doc::SettingsReader;
+use util::{Invalid, invalid};
 
 use super::Compare;
 use crate::condition::validate_quantity;
@@ -19,20 +20,20 @@ pub(crate) struct Bound {
 }
 
 impl Bound {
-    fn parse(text: &str) -> Result<Bound, String> {
+    fn parse(text: &str) -> Result<Bound, Invalid> {
         let Some((metric, compare, value)) = Compare::split(text).filter(|it| !it.0.is_empty())
         else {
-            return Err(format!(
+            return Err(invalid!(
                 "`{text}` is not a bound; write a metric, `<=`, `>=` or `==`, and a value, as in \
                  \"write_p99 <= 50ms\""
             ));
         };
-        validate_quantity(value).map_err(|why| format!("`{text}`: {why}"))?;
+        validate_quantity(value).map_err(|why| invalid!("`{text}`: {why}"))?;
         Ok(Bound { text: text.into(), metric: metric.into(), compare, value: value.into() })
     }
 
     /// Parses bounds that are separated by commas, which is how `--set` gives several.
-    pub(super) fn parse_list(text: &str) -> impl Iterator<Item = Result<Bound, String>> {
+    pub(super) fn parse_list(text: &str) -> impl Iterator<Item = Result<Bound, Invalid>> {
         text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(Bound::parse)
     }
 }

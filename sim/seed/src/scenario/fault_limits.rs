@@ -8,6 +8,7 @@ use config::doc::SettingsReader;
 use hardware::tolerance::CorruptionBudgets;
 use host::settings::Text;
 use host::unit::{Ratio, parse_duration_range};
+use util::{Invalid, invalid};
 
 use crate::plan::Swarm;
 use crate::registry::did_you_mean;
@@ -32,19 +33,19 @@ host::settings! {
 }
 
 impl ToleratesTable {
-    pub(super) fn to_corruption_budgets(&self, nodes: u64) -> Result<CorruptionBudgets, String> {
+    pub(super) fn to_corruption_budgets(&self, nodes: u64) -> Result<CorruptionBudgets, Invalid> {
         let nodes = nodes as usize;
         let damages = match self.damages.0.as_str() {
             "minority" => CorruptionBudgets::largest_minority(nodes),
             text => text.parse().ok().filter(|n| *n <= nodes).ok_or_else(|| {
-                format!(
+                invalid!(
                     "`{text}` is not valid; expected `minority` or a number of hosts from 0 to \
                      {nodes}"
                 )
             })?,
         };
         if self.forgets > nodes as u64 {
-            return Err(format!(
+            return Err(invalid!(
                 "`forgets = {}` exceeds the number of hosts ({nodes})",
                 self.forgets
             ));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::doc::SettingsReader;
 use host::settings::Setting;
+use util::{Invalid, invalid};
 
 use super::Cluster;
 use crate::fault::NodeSettingOverrides;
@@ -136,14 +137,14 @@ pub(super) fn validate_client_targets(
 pub(crate) fn check_client_target(
     host: &str,
     workloads: &[Arc<dyn Workload>],
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let Some(index) = client_index(host) else { return Ok(()) };
     let clients = workloads.iter().flat_map(|it| (0..it.clients()).map(|_| it.accepts_faults()));
     match clients.clone().nth(index) {
         Some(true) => Ok(()),
-        Some(false) => Err(format!(
+        Some(false) => Err(invalid!(
             "{host} is not a client of the workload `program` in the load phase, so faults cannot target it"
         )),
-        None => Err(format!("unknown host `{host}`; the clients are c1 to c{}", clients.count())),
+        None => Err(invalid!("unknown host `{host}`; the clients are c1 to c{}", clients.count())),
     }
 }

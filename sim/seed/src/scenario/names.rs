@@ -11,6 +11,7 @@ use hardware::draw::RandomStreams;
 use host::program::ScenarioNames;
 use host::settings::SettingField;
 use host::simulated::services::ServiceSpec;
+use util::{Invalid, invalid};
 
 use crate::plan::is_node_name;
 use crate::readiness::ReadinessCondition;
@@ -84,9 +85,9 @@ pub(super) fn expand_constant_names(doc: &mut TomlDoc) {
     }
 }
 
-fn validate_name(name: &str) -> Result<(), String> {
+fn validate_name(name: &str) -> Result<(), Invalid> {
     if BUILT_IN_NAMES.contains(&name) {
-        return Err(format!("`{{{name}}}` is built in; choose another name"));
+        return Err(invalid!("`{{{name}}}` is built in; choose another name"));
     }
     if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-') {
         return Err("a name may have only letters, digits, `_` and `-`".into());

@@ -20,6 +20,7 @@ use seed::registry::{NoParams, Registry, define_node, define_workload};
 use seed::run::{Hooks, Options, leak, run_seed};
 use seed::scenario::Scenario;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 /// The command is the only client of a cluster that does nothing.
 const SCENARIO: &str = r#"
@@ -108,7 +109,7 @@ pub(super) struct Job {
 
 impl Job {
     /// Prepares the command `line` to run in a copy of the current directory.
-    pub fn new(line: &str, timeout: Duration) -> Result<Job, String> {
+    pub fn new(line: &str, timeout: Duration) -> Result<Job, Invalid> {
         let mut project = ProjectSettings::default();
         project.copy_project = true;
         programs::find(line)?;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use runner::error::Error;
 use runner::files::{update_locked, write_atomically};
 use runner::stored_text;
+use util::{Invalid, invalid};
 
 use super::SearchTally;
 
@@ -47,19 +48,19 @@ impl SiteMemory {
     }
 
     /// Errors start with the line number.
-    fn parse(text: &str) -> Result<SiteMemory, String> {
+    fn parse(text: &str) -> Result<SiteMemory, Invalid> {
         let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
         let mut memory = SiteMemory::default();
         let Some((number, header)) = lines.next() else { return Ok(memory) };
         match header.trim().strip_prefix(HEADER_START) {
             Some(FORMAT_VERSION) => {}
             Some(other) => {
-                return Err(format!(
+                return Err(invalid!(
                     "{number}: this file is in format {other}; use the version that wrote it, or delete it"
                 ));
             }
             None => {
-                return Err(format!("{number}: this is not a file of sites; name another file"));
+                return Err(invalid!("{number}: this is not a file of sites; name another file"));
             }
         }
         for (number, line) in lines {
@@ -69,7 +70,7 @@ impl SiteMemory {
                 let parsed =
                     pair.split_once('=').and_then(|(kind, n)| Some((kind, n.parse().ok()?)));
                 let (kind, count) =
-                    parsed.ok_or_else(|| format!("{number}: `{pair}` is not KIND=COUNT"))?;
+                    parsed.ok_or_else(|| invalid!("{number}: `{pair}` is not KIND=COUNT"))?;
                 counts.insert(kind.to_string(), count);
             }
         }

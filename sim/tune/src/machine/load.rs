@@ -12,6 +12,7 @@ use host::unit::{Size, parse_duration_with_hint, show_duration, show_size};
 use runner::builder::{Table, Value};
 use runner::error::Error;
 use runner::session::Session;
+use util::{Invalid, invalid};
 
 use super::latency::{fsync_latency_at_quantile, round_trip_at_quantile};
 use super::shape::{P50_PPM, P99_PPM};
@@ -117,12 +118,12 @@ pub fn require_store_node(session: &Session) -> Result<(), Error> {
 }
 
 /// Parses a duration, which must be between `min_ms` and `max_ms` milliseconds.
-pub fn parse_duration_in_range(text: &str, min_ms: u64, max_ms: u64) -> Result<Duration, String> {
+pub fn parse_duration_in_range(text: &str, min_ms: u64, max_ms: u64) -> Result<Duration, Invalid> {
     let [min, max] = [min_ms, max_ms].map(Duration::from_millis);
     let allowed =
         Some(parse_duration_with_hint(text, (min, max))?).filter(|time| (min..=max).contains(time));
     allowed.ok_or_else(|| {
-        format!(
+        invalid!(
             "`{text}` is out of range; allowed: {} to {}",
             show_duration(min),
             show_duration(max)

@@ -19,6 +19,7 @@ use std::time::Duration;
 use host::unit::{
     Quantiles, Ratio, nanos, parse_duration, parse_quantiles, parse_ratio, show_duration,
 };
+use util::{Invalid, invalid};
 
 /// The quantiles that a completed distribution always has, in parts per million.
 const STANDARD_QUANTILES: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
@@ -47,13 +48,13 @@ pub struct KnownQuantiles(BTreeMap<u32, u64>);
 
 impl KnownQuantiles {
     /// Parses a median (`2ms`), a uniform range (`1ms..3ms`) or percentiles (`p50 2ms, p99 40ms`).
-    pub fn parse(text: &str, (min, max): (Duration, Duration)) -> Result<KnownQuantiles, String> {
+    pub fn parse(text: &str, (min, max): (Duration, Duration)) -> Result<KnownQuantiles, Invalid> {
         let mut known = BTreeMap::new();
         let bounded = |text: &str| match parse_duration(text)? {
             d if d < min || d > max => {
                 let min = show_duration(min);
                 let max = show_duration(max);
-                Err(format!("`{}` is out of range; allowed: {min} to {max}", text.trim()))
+                Err(invalid!("`{}` is out of range; allowed: {min} to {max}", text.trim()))
             }
             d => Ok(nanos(d)),
         };
@@ -72,7 +73,7 @@ impl KnownQuantiles {
         for part in text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty()) {
             let rest = part.strip_prefix(['p', 'P']).unwrap_or_default();
             let Some((p, value)) = rest.split_once([' ', '=', ':']) else {
-                return Err(format!(
+                return Err(invalid!(
                     "`{part}` is not a percentile; write it like \"p99 40ms\", and use p100 for \
                      the maximum"
                 ));
@@ -80,7 +81,7 @@ impl KnownQuantiles {
             let Ratio(ppm) = parse_ratio(&format!("{p}%"))?;
             let ns = bounded(value)?;
             if known.last_key_value().is_some_and(|(p, v)| *p >= ppm || *v > ns) {
-                return Err(format!(
+                return Err(invalid!(
                     "percentiles and their values must increase, but `{part}` does not"
                 ));
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
+use util::Invalid;
 
 /// One report of fio.
 #[derive(Default, Deserialize)]
@@ -91,7 +92,7 @@ impl FioJob {
 /// Returns the last report in fio's output, or an empty report if there is none. With
 /// `--status-interval`, fio prints several cumulative reports. Notes may appear between them, as do
 /// text reports with `normal,json`.
-pub fn parse_last_report(text: &str) -> Result<FioReport, String> {
+pub fn parse_last_report(text: &str) -> Result<FioReport, Invalid> {
     // fio repeats keys, which a `Value` accepts and a derived `Deserialize` does not.
     let mut last = Value::Null;
     let mut rest = text;
@@ -105,7 +106,7 @@ pub fn parse_last_report(text: &str) -> Result<FioReport, String> {
                 values.byte_offset()
             }
             Some(Err(why)) if why.is_eof() => {
-                return Err("fio's output is truncated".to_string());
+                return Err("fio's output is truncated".into());
             }
             // Not JSON: skip to the next line that starts with `{`.
             _ => rest[start..].find("\n{").unwrap_or(rest.len() - start),

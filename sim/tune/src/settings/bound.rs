@@ -6,6 +6,7 @@ use std::fmt;
 use host::human::{format_bytes, format_significant};
 use seed::check::{Measure, MetricUnit};
 use seed::scenario::{Compare, Symptom};
+use util::Invalid;
 
 use super::quantity::Quantity;
 use super::search::{Breach, Requirement};
@@ -22,7 +23,7 @@ pub struct Bound {
 
 impl Bound {
     /// Parses `METRIC <= VALUE`, or the same with `>=` or `==`.
-    pub fn parse(text: &str) -> Result<Bound, String> {
+    pub fn parse(text: &str) -> Result<Bound, Invalid> {
         let is_valid = |(metric, _, value): &(&str, Compare, &str)| {
             !metric.is_empty() && Quantity::parse(value).is_some_and(|it| !it.is_range())
         };

@@ -73,7 +73,7 @@ impl TuningDefaults {
             variation: read_value(r, "vary", Variation::parse),
             bounds: read_list(r, "bounds", Bound::parse),
             disruptions: has_disruptions.then_some(read_list(r, "survive", TolerableFault::parse)),
-            faults_at: read_value(r, "faults_at", parse_duration_range),
+            faults_at: read_value(r, "faults_at", |text| Ok(parse_duration_range(text)?)),
             keys: scenario.keys().filter_map(set_key).collect(),
         };
         r.finish();
@@ -84,7 +84,7 @@ impl TuningDefaults {
     }
 }
 
-type Parser<T> = fn(&str) -> Result<T, String>;
+type Parser<T> = fn(&str) -> Result<T, util::Invalid>;
 
 fn read_list<T>(r: &mut SettingsReader<'_>, name: &str, parse: Parser<T>) -> Vec<T> {
     let texts = r.read_list(TUNE_TABLE, name);

@@ -1,6 +1,8 @@
 //! The arguments of `--choose`, `--derive` and `--vary`, which a scenario's `[tune]` table has in
 //! the same form.
 
+use util::{Invalid, invalid};
+
 use super::quantity::Quantity;
 
 /// Which end of the values that hold is wanted.
@@ -21,7 +23,7 @@ pub struct Choice {
 
 impl Choice {
     /// Parses `[min|max] NAME [>= VALUE] [<= VALUE]`.
-    pub fn parse(text: &str) -> Result<Choice, String> {
+    pub fn parse(text: &str) -> Result<Choice, Invalid> {
         let spaced = text.replace(">=", " >= ").replace("<=", " <= ");
         let words: Vec<&str> = spaced.split_whitespace().collect();
         let (goal, name, limits) = match words.as_slice() {
@@ -69,7 +71,7 @@ enum Factor {
 
 impl Derivation {
     /// Parses `NAME = SOURCE`, optionally followed by `* FACTOR` or `/ DIVISOR`, and by `+ OFFSET`.
-    pub fn parse(text: &str) -> Result<Derivation, String> {
+    pub fn parse(text: &str) -> Result<Derivation, Invalid> {
         let syntax_error = || {
             "expected a setting as a multiple of another, as in `heartbeat_ms = election_ms / 10`"
                 .to_string()
@@ -87,13 +89,13 @@ impl Derivation {
                 ("*", factor) if factor.is_plain_number() => Factor::Plain(factor.amount),
                 ("*", factor) => Factor::WithUnit(factor),
                 (_, divisor) if divisor.is_plain_number() => Factor::Plain(1.0 / divisor.amount),
-                _ => return Err(format!("the divisor `{}` must not have a unit", operand.trim())),
+                _ => return Err(invalid!("the divisor `{}` must not have a unit", operand.trim())),
             },
         };
         let [name, source] = [name, source].map(|it| it.trim().to_string());
         (is_name(&name) && is_name(&source))
             .then_some(Derivation { name, source, factor, offset })
-            .ok_or_else(syntax_error)
+            .ok_or_else(|| syntax_error().into())
     }
 
     /// The derived value if the source has `value`, or `None` if the units do not fit.
@@ -117,7 +119,7 @@ pub struct Variation {
 
 impl Variation {
     /// Parses `NAME=A,B`, or `NAME=A|B` for values that contain commas.
-    pub fn parse(text: &str) -> Result<Variation, String> {
+    pub fn parse(text: &str) -> Result<Variation, Invalid> {
         let (name, list) = text.split_once('=').unwrap_or((text, ""));
         let separator = if list.contains('|') { '|' } else { ',' };
         let values: Vec<String> = list.split(separator).map(|it| it.trim().to_string()).collect();
@@ -132,9 +134,9 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c))
 }
 
-fn positive(text: &str) -> Result<Quantity, String> {
+fn positive(text: &str) -> Result<Quantity, Invalid> {
     Quantity::parse(text).filter(|it| it.amount > 0.0 && !it.is_range()).ok_or_else(|| {
-        format!(
+        invalid!(
             "`{}` is not a positive number, duration or size, such as 10, 150ms or 4MB",
             text.trim()
         )

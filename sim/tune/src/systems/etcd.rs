@@ -8,6 +8,7 @@
 
 use hardware::profile::Hardware;
 use host::unit::Size;
+use util::{Invalid, invalid};
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, timing_grid,
@@ -61,13 +62,13 @@ const fn etcd_timing(heartbeat: u64, election: u64) -> RaftTiming {
 fn parse_timing(
     overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
-) -> Result<RaftTiming, String> {
+) -> Result<RaftTiming, Invalid> {
     let heartbeat =
         overrides.take_millis(&["heartbeat", "heartbeat-interval"], defaults.heartbeat)?;
     let election =
         overrides.take_millis(&["election", "election-timeout"], defaults.election_timeout.min)?;
     if !(HEARTBEATS_PER_TIMEOUT_MIN * heartbeat..=ELECTION_TIMEOUT_MAX_MS).contains(&election) {
-        return Err(format!(
+        return Err(invalid!(
             "etcd requires an election timeout between {HEARTBEATS_PER_TIMEOUT_MIN} times the heartbeat interval \
              and {ELECTION_TIMEOUT_MAX_MS} ms"
         ));

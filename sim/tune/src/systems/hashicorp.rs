@@ -7,6 +7,7 @@
 //! the `server` block at 0272fec9 and on requirements at 0eae603a.
 
 use host::unit::Size;
+use util::Invalid;
 
 use super::system::{CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice};
 use crate::machine::load::VALUE_BYTES_MAX;
@@ -82,7 +83,7 @@ fn raft_multiplier_of(timing: RaftTiming) -> u64 {
 fn parse_timing(
     overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
-) -> Result<RaftTiming, String> {
+) -> Result<RaftTiming, Invalid> {
     Ok(overrides
         .take_integer("raft_multiplier", RAFT_MULTIPLIER_RANGE)?
         .map_or(defaults, timing_for_raft_multiplier))

@@ -4,6 +4,7 @@
 //! fetch timeout, which is not randomised. The thread that responds to fetches also fsyncs the log.
 
 use host::unit::Size;
+use util::{Invalid, invalid};
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem, VendorAdvice,
@@ -61,11 +62,11 @@ const fn kraft_timing(fetch: u64) -> RaftTiming {
 fn parse_timing(
     overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
-) -> Result<RaftTiming, String> {
+) -> Result<RaftTiming, Invalid> {
     match overrides
         .take_millis(&["fetch.timeout.ms", FETCH_TIMEOUT_KEY], defaults.election_timeout.min)?
     {
-        ..650 => Err(format!(
+        ..650 => Err(invalid!(
             "a fetch timeout below 650 ms cannot be simulated, because an idle fetch takes \
              {FETCH_WAIT_MS} ms"
         )),

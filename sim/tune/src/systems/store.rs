@@ -6,6 +6,7 @@
 
 use hardware::profile::Hardware;
 use host::unit::{Size, show_duration, show_duration_range};
+use util::Invalid;
 
 use super::system::{
     CurrentSettingsReader, RaftTiming, TunableSystem, VendorAdvice, ceil_ms, parse_timeout_ms,
@@ -50,7 +51,7 @@ const fn timing_from_ms(heartbeat: u64, election: u64) -> RaftTiming {
 fn parse_timing(
     overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
-) -> Result<RaftTiming, String> {
+) -> Result<RaftTiming, Invalid> {
     let heartbeat = overrides.take_millis(&["heartbeat"], defaults.heartbeat)?;
     let typed = overrides.take_setting(&["election", "election_timeout"]);
     let text =
@@ -63,7 +64,7 @@ fn parse_timing(
         return Err(
             "the heartbeat interval must be shorter than the election timeout, and a range must \
              be written as MIN..MAX"
-                .to_string(),
+                .into(),
         );
     }
     Ok(RaftTiming::from_ms(1, heartbeat, [min, max]))

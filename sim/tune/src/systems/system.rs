@@ -7,6 +7,7 @@ use hardware::profile::Hardware;
 use host::unit::{DurationRange, Size, parse_duration, show_duration};
 use runner::changes::parse_setting;
 use runner::error::Error;
+use util::{Invalid, invalid};
 
 /// The election timeouts to try, in milliseconds. Each system uses those that it allows.
 pub const TIMEOUTS_TO_TRY_MS: [u64; 20] = [
@@ -82,7 +83,7 @@ pub struct TunableSystem {
     pub(crate) timings_to_try: fn() -> Vec<RaftTiming>,
     /// Parses `--now`. Its second argument has the defaults for settings that are not given.
     pub(super) parse_timing:
-        fn(&mut CurrentSettingsReader, RaftTiming) -> Result<RaftTiming, String>,
+        fn(&mut CurrentSettingsReader, RaftTiming) -> Result<RaftTiming, Invalid>,
     /// Returns the settings' names and values, for table columns.
     pub(crate) setting_columns: fn(RaftTiming) -> Vec<(&'static str, String)>,
     /// Formats the settings in the syntax of the system's configuration.
@@ -119,9 +120,9 @@ impl TunableSystem {
         match overrides.remaining.first() {
             None => Ok(timing),
             Some((key, _)) if overrides.known_names.contains(&key.as_str()) => {
-                Err(usage_error(format!("`{key}` is given twice")))
+                Err(usage_error(util::invalid!("`{key}` is given twice")))
             }
-            Some((key, _)) => Err(usage_error(format!(
+            Some((key, _)) => Err(usage_error(util::invalid!(
                 "{} has no setting `{key}`; its settings are {}",
                 self.name,
                 overrides.known_names.join(", ")
@@ -154,11 +155,11 @@ impl CurrentSettingsReader {
         &mut self,
         name: &'static str,
         allowed: RangeInclusive<u64>,
-    ) -> Result<Option<u64>, String> {
+    ) -> Result<Option<u64>, Invalid> {
         let Some((key, value)) = self.take_setting(&[name]) else { return Ok(None) };
         let number = value.parse().ok().filter(|number| allowed.contains(number));
         number.map(Some).ok_or_else(|| {
-            format!("{key}: expected an integer from {} to {}", allowed.start(), allowed.end())
+            invalid!("{key}: expected an integer from {} to {}", allowed.start(), allowed.end())
         })
     }
 
@@ -168,21 +169,21 @@ impl CurrentSettingsReader {
         &mut self,
         names: &[&'static str],
         default: Duration,
-    ) -> Result<u64, String> {
+    ) -> Result<u64, Invalid> {
         let Some((key, value)) = self.take_setting(names) else {
             return Ok(default.as_millis() as u64);
         };
-        parse_timeout_ms(&value).map_err(|why| format!("{key}: {why}"))
+        parse_timeout_ms(&value).map_err(|why| invalid!("{key}: {why}"))
     }
 }
 
-pub fn parse_timeout_ms(text: &str) -> Result<u64, String> {
+pub fn parse_timeout_ms(text: &str) -> Result<u64, Invalid> {
     let time = text.parse().map(Duration::from_millis).or_else(|_| parse_duration(text))?;
     let ms = time.as_millis() as u64;
     if Duration::from_millis(ms) == time && (1..=CURRENT_TIMEOUT_MAX_MS).contains(&ms) {
         return Ok(ms);
     }
-    Err(format!(
+    Err(invalid!(
         "expected a whole number of milliseconds from 1ms to {}",
         show_duration(Duration::from_millis(CURRENT_TIMEOUT_MAX_MS))
     ))

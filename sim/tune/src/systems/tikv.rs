@@ -7,6 +7,7 @@
 //! distant members from becoming leader.
 
 use host::unit::{Size, show_duration};
+use util::Invalid;
 
 use super::system::{
     CURRENT_TIMEOUT_MAX_MS, CurrentSettingsReader, RaftTiming, TIMEOUTS_TO_TRY_MS, TunableSystem,
@@ -75,17 +76,15 @@ fn format_tikv_config(timing: RaftTiming) -> String {
 fn parse_timing(
     overrides: &mut CurrentSettingsReader,
     defaults: RaftTiming,
-) -> Result<RaftTiming, String> {
+) -> Result<RaftTiming, Invalid> {
     let tick = overrides.take_millis(&[TICK_INTERVAL_KEY], defaults.tick)?;
     let heartbeat = overrides.take_integer(HEARTBEAT_TICKS_KEY, 1..=1_000)?.unwrap_or(2);
     let election = overrides.take_integer(ELECTION_TICKS_KEY, 2..=1_000)?.unwrap_or(10);
     if heartbeat >= election {
-        return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".to_string());
+        return Err("TiKV requires fewer heartbeat ticks than election timeout ticks".into());
     }
     if tick > 10_000 || election * tick > CURRENT_TIMEOUT_MAX_MS {
-        return Err(
-            "a tick above 10s or an election timeout above 2min cannot be simulated".to_string()
-        );
+        return Err("a tick above 10s or an election timeout above 2min cannot be simulated".into());
     }
     Ok(tikv_timing(tick, heartbeat, election))
 }

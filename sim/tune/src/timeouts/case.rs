@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use host::unit::{Size, show_duration, show_duration_range, show_size};
 use runner::builder::{Table, Value};
+use util::{Invalid, invalid};
 
 use super::disruption::TolerableFault;
 use crate::machine::constants::ProfileConstants;
@@ -66,11 +67,11 @@ impl TestCondition {
 
 impl ClusterToTune {
     /// Rejects inputs that are outside the limits of the system or of the search.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), Invalid> {
         let machine = &self.host_profile.hardware;
         let TunableSystem { name: word, value_size_max, .. } = self.system;
         if self.load.value_size > *value_size_max {
-            return Err(format!(
+            return Err(invalid!(
                 "--value: by default, {word} accepts values of at most {}",
                 show_size(*value_size_max)
             ));
@@ -79,12 +80,12 @@ impl ClusterToTune {
             || fsync_latency_at_quantile(machine, P50_PPM) > MEDIAN_FSYNC_MAX
         {
             let [round_trip, sync] = [MEDIAN_ROUND_TRIP_MAX, MEDIAN_FSYNC_MAX].map(show_duration);
-            return Err(format!(
+            return Err(invalid!(
                 "the median round trip must be at most {round_trip}, and the median fsync at most {sync}"
             ));
         }
         if self.user_disruptions.len() > DISRUPTIONS_MAX {
-            return Err(format!("--survive: at most {DISRUPTIONS_MAX} disruptions are allowed"));
+            return Err(invalid!("--survive: at most {DISRUPTIONS_MAX} disruptions are allowed"));
         }
         Ok(())
     }

@@ -17,6 +17,7 @@ use hardware::profile::Hardware;
 use host::unit::show_duration;
 use runner::error::Error;
 use runner::library::LoadError;
+use util::{Invalid, invalid};
 
 use crate::machine::load::parse_duration_in_range;
 use crate::machine::shape::P100_PPM;
@@ -68,16 +69,16 @@ impl TolerableFault {
     }
 
     /// Parses `FAULT TIME`, optionally followed by `N/month` and `KEY=VALUE` in any order.
-    pub fn parse(text: &str) -> Result<TolerableFault, String> {
+    pub fn parse(text: &str) -> Result<TolerableFault, Invalid> {
         let mut words = text.split_whitespace();
         let (Some(kind), Some(lasts)) = (words.next(), words.next()) else {
-            return Err("expected a fault and its duration, in quotes: 'disk_stall 1s'".to_string());
+            return Err("expected a fault and its duration, in quotes: 'disk_stall 1s'".into());
         };
         let is_name = |word: &str| {
             !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c == '_')
         };
         if !is_name(kind) {
-            return Err(format!("`{kind}` is not a fault name; run `list` to see the faults"));
+            return Err(invalid!("`{kind}` is not a fault name; run `list` to see the faults"));
         }
         let mut disruption = TolerableFault::daily(
             kind,

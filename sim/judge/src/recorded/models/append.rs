@@ -15,6 +15,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use super::txn::{self, MAX_UNORDERED_WRITERS, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
@@ -63,7 +65,7 @@ pub(super) fn check_list_append(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut lists = ListAppendChecker {
         history,
         views,
@@ -75,7 +77,7 @@ pub(super) fn check_list_append(
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::parse_micro_ops(view, &["append"])?;
         if steps.iter().any(|s| !s.is_write && !matches!(s.value, Datum::List(_) | Datum::Absent)) {
-            return Err(view.op.invalid_op_error("a read must return a list"));
+            return Err(view.op.invalid_op_error("a read must return a list").into());
         }
         steps.sort_by_key(|step| step.key);
         for steps in steps.chunk_by(|a, b| a.key == b.key) {

@@ -8,6 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use util::Invalid;
+
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::options::Consistency;
@@ -75,11 +77,11 @@ pub(super) fn check_counter(
     (views, eventual): (&[OpView<'_>], bool),
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let init = match history.initial_value(views[0].key) {
         Datum::Absent => 0,
         Datum::Int(init) => *init,
-        _ => return Err("the initial value of a counter must be an integer".to_string()),
+        _ => return Err("the initial value of a counter must be an integer".into()),
     };
     let mut adds = Vec::new();
     let mut reads = Vec::new();
@@ -92,7 +94,7 @@ pub(super) fn check_counter(
             }
             ("read", _, None | Some(Datum::Absent)) => {}
             ("add" | "read", ..) => {
-                return Err(view.op.invalid_op_error("counter values must be integers"));
+                return Err(view.op.invalid_op_error("counter values must be integers").into());
             }
             _ => return view.unsupported_op_error("add, read"),
         }

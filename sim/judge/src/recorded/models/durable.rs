@@ -9,6 +9,8 @@ mod overwrites;
 
 use std::collections::BTreeSet;
 
+use util::Invalid;
+
 use super::counter::CommonDivisors;
 use crate::datum::Datum;
 use crate::history::Status;
@@ -30,7 +32,7 @@ pub(super) fn check_durability(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut checker = DurabilityChecker {
         history,
         views,
@@ -101,11 +103,11 @@ impl DurabilityChecker<'_> {
     }
 
     /// Each final read of a counter is within the bounds that the adds allow.
-    fn check_counter(&mut self) -> Result<(), String> {
+    fn check_counter(&mut self) -> Result<(), Invalid> {
         let init = match self.history.initial_value(self.views[0].key) {
             Datum::Absent => 0,
             Datum::Int(init) => *init,
-            _ => return Err("the initial value of a counter must be an integer".to_string()),
+            _ => return Err("the initial value of a counter must be an integer".into()),
         };
         let mut adds = Vec::new();
         let mut reads = Vec::new();
@@ -118,7 +120,7 @@ impl DurabilityChecker<'_> {
                 ("read", _, Some(Datum::Absent)) => reads.push((i, 0)),
                 ("read", _, None) => {}
                 ("add" | "read", ..) => {
-                    return Err(view.op.invalid_op_error("expected an integer"));
+                    return Err(view.op.invalid_op_error("expected an integer").into());
                 }
                 _ => return view.unsupported_op_error("add, read"),
             }

@@ -3,6 +3,8 @@
 //! reads. A range includes its start and excludes its end, and nil means unbounded. Not supported:
 //! limits on the number of entries that a range returns.
 
+use util::Invalid;
+
 use super::{registers, txn};
 use crate::datum::Datum;
 use crate::history::{Action, Status};
@@ -16,7 +18,7 @@ pub(super) fn check_multi_register(
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut tasks = Vec::new();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         let step = |step: txn::MicroOp<'_>| match (step.is_write, step.value) {
@@ -43,11 +45,9 @@ pub(super) fn check_kv_with_ranges(
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     if history.default_value != Datum::Absent {
-        return Err(
-            "a history with range reads cannot have one initial value for all keys".to_string()
-        );
+        return Err("a history with range reads cannot have one initial value for all keys".into());
     }
     let mut tasks = Vec::new();
     for view in views {
@@ -110,13 +110,13 @@ impl RangeRead<'_> {
 }
 
 /// Parses a range read. Returns `None` if it has no result.
-pub(super) fn parse_range_read<'a>(view: &OpView<'a>) -> Result<Option<RangeRead<'a>>, String> {
+pub(super) fn parse_range_read<'a>(view: &OpView<'a>) -> Result<Option<RangeRead<'a>>, Invalid> {
     let wrong =
         || view.op.invalid_op_error("a range must take [from to] and return [[key value] ..]");
     let (from, to) = as_pair(view.input).ok_or_else(wrong)?;
     let Some(output) = view.output else { return Ok(None) };
     if !matches!(output, Datum::List(_) | Datum::Absent) {
-        return Err(wrong());
+        return Err(wrong().into());
     }
     let mut entries: Vec<_> =
         collection_items(output).iter().map(as_pair).collect::<Option<_>>().ok_or_else(wrong)?;

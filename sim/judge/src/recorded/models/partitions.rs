@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use crate::datum::Datum;
 use crate::history::{Op, Status};
 use crate::kafka::{Action, anomalies};
@@ -64,7 +66,7 @@ pub(super) fn check_kafka_partitions(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut consumers: BTreeMap<&str, Consumer> = BTreeMap::new();
     let mut ops = Vec::new();
     for view in views {
@@ -113,7 +115,7 @@ pub(super) fn check_kafka_partitions(
 }
 
 /// The sends and polls of an operation. One that only manages the consumer has none.
-pub(super) fn parse_kafka_actions(view: &OpView<'_>) -> Result<Vec<Action>, String> {
+pub(super) fn parse_kafka_actions(view: &OpView<'_>) -> Result<Vec<Action>, Invalid> {
     match view.function_name() {
         "send" | "poll" | "txn" => {}
         "assign" | "subscribe" | "crash" | "debug-topic-partitions" => return Ok(Vec::new()),
@@ -125,10 +127,12 @@ pub(super) fn parse_kafka_actions(view: &OpView<'_>) -> Result<Vec<Action>, Stri
              {key [[offset value] ..]}]",
         )
     };
-    let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong()) };
+    let Datum::List(steps) = view.output.unwrap_or(view.input) else { return Err(wrong().into()) };
     steps
         .iter()
-        .map(|step| parse_kafka_action(step, view.status == Status::Ok).ok_or_else(wrong))
+        .map(|step| {
+            parse_kafka_action(step, view.status == Status::Ok).ok_or_else(|| wrong().into())
+        })
         .collect()
 }
 

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use util::Invalid;
+
 use super::{check_object, map, registers, txn};
 use crate::datum::Datum;
 use crate::history::Status;
@@ -18,7 +20,7 @@ pub(crate) fn prove_violation(
     views: &[OpView<'_>],
     failing: usize,
     context: &[usize],
-) -> Result<Proof, String> {
+) -> Result<Proof, Invalid> {
     let keys: BTreeSet<&Datum> = views.iter().filter_map(|view| view.key).collect();
     let mut ops = Vec::new();
     for view in views {
@@ -45,7 +47,7 @@ fn accesses_of(
     history: &ResolvedHistory<'_>,
     view: &OpView<'_>,
     keys: &BTreeSet<&Datum>,
-) -> Result<Vec<Access>, String> {
+) -> Result<Vec<Access>, Invalid> {
     let present = Datum::Bool(true);
     let items = view.output.map_or(&[][..], collection_items);
     Ok(match (history.model, view.function_name()) {

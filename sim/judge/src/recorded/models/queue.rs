@@ -11,6 +11,8 @@
 
 use std::collections::BTreeMap;
 
+use util::Invalid;
+
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::edn::{abbreviated_edn, collection_items};
@@ -34,15 +36,18 @@ pub(super) fn check_queue(
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut queue = QueueHistory::default();
     for view in views.iter().filter(|view| view.status != Status::Fail) {
         match (view.function_name(), view.output) {
             ("enqueue", _) if *view.input == Datum::Absent => {
-                return Err(view.op.invalid_op_error(
-                    "cannot enqueue nil, because nil is the result of dequeuing from an empty \
+                return Err(view
+                    .op
+                    .invalid_op_error(
+                        "cannot enqueue nil, because nil is the result of dequeuing from an empty \
                      queue",
-                ));
+                    )
+                    .into());
             }
             ("enqueue", _) => queue.enqueued.entry(view.input).or_default().push(view),
             ("dequeue" | "drain", None) => queue.indeterminate_dequeues.push(view),
@@ -56,7 +61,9 @@ pub(super) fn check_queue(
                     .for_each(|value| queue.dequeues_by_value.entry(value).or_default().push(view));
                 queue.empty_dequeues.push(view);
             }
-            ("drain", _) => return Err(view.op.invalid_op_error("a drain must return a list")),
+            ("drain", _) => {
+                return Err(view.op.invalid_op_error("a drain must return a list").into());
+            }
             _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
         }
     }

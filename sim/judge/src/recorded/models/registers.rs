@@ -5,6 +5,8 @@
 //! Options select between two conventions. A failed compare-and-set is either ignored or means that
 //! the value differed. A nil read either means that the value is absent or matches any value.
 
+use util::Invalid;
+
 use crate::account::legal_results;
 use crate::datum::Datum;
 use crate::history::{Action, Op, Status, Subhistory};
@@ -22,7 +24,7 @@ pub(super) fn check_register(
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let init = match (history.model, history.initial_value(views[0].key)) {
         (Model::Log, Datum::Absent) => Datum::List(Vec::new()),
         (Model::Mutex, _) => Datum::Bool(false),
@@ -68,7 +70,7 @@ pub(super) fn check_register(
 pub(super) fn to_register_op(
     history: &ResolvedHistory<'_>,
     view: &OpView<'_>,
-) -> Result<Op, String> {
+) -> Result<Op, Invalid> {
     let known = match history.model {
         Model::Register => "read, write",
         Model::CasRegister => "read, write, cas",

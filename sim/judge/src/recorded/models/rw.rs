@@ -10,6 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use super::txn::{self, MAX_UNORDERED_WRITERS, MicroOp};
 use crate::datum::Datum;
 use crate::history::Status;
@@ -38,7 +40,7 @@ pub(super) fn check_rw_register(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut keys: BTreeMap<&Datum, VersionsByValue<'_>> = BTreeMap::new();
     for (by, view) in views.iter().enumerate() {
         let mut steps = txn::parse_micro_ops(view, &["w", "write"])?;

@@ -11,6 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::edn::{abbreviated_edn, collection_items};
@@ -32,7 +34,7 @@ struct SetIndex<'a> {
 fn build_set_index<'a>(
     history: &ResolvedHistory<'_>,
     views: &'a [OpView<'a>],
-) -> Result<SetIndex<'a>, String> {
+) -> Result<SetIndex<'a>, Invalid> {
     let mut first_add_invoked_at = BTreeMap::new();
     let mut known: BTreeMap<&Datum, (i64, usize)> = BTreeMap::new();
     let mut last_seen_at: BTreeMap<&Datum, i64> = BTreeMap::new();
@@ -55,7 +57,7 @@ fn build_set_index<'a>(
                 collection_items(found)
             }
             ("read", _) => {
-                return Err(view.op.invalid_op_error("a set read must return a collection"));
+                return Err(view.op.invalid_op_error("a set read must return a collection").into());
             }
             _ => return view.unsupported_op_error("add, read"),
         };
@@ -77,7 +79,7 @@ pub(super) fn check_set(
     views: &[OpView<'_>],
     budget: &mut u64,
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let linearizable = history.options.consistency == Some(Consistency::Linearizable);
     let SetIndex { first_add_invoked_at, known_present_at, last_seen_at, reads } =
         build_set_index(history, views)?;

@@ -13,6 +13,8 @@
 
 use std::collections::BTreeMap;
 
+use util::Invalid;
+
 use super::written::{Overwrite, WrittenValues};
 use super::{map, registers, txn};
 use crate::datum::Datum;
@@ -49,7 +51,7 @@ pub(super) fn check_reads_are_explained(
     history: &ResolvedHistory<'_>,
     views: &[OpView<'_>],
     outcome: &mut ConsistencyOutcome,
-) -> Result<(), String> {
+) -> Result<(), Invalid> {
     let mut checker = StaleReadsChecker { history, keys: BTreeMap::new(), outcome };
     for view in views {
         match history.model {
@@ -65,7 +67,7 @@ pub(super) fn check_reads_are_explained(
 }
 
 impl<'a> StaleReadsChecker<'a, '_> {
-    fn add_op(&mut self, view: &'a OpView<'a>) -> Result<(), String> {
+    fn add_op(&mut self, view: &'a OpView<'a>) -> Result<(), Invalid> {
         let op = registers::to_register_op(self.history, view)?;
         let key = self.keys.entry(view.key).or_default();
         let mut observed = None;
@@ -91,7 +93,7 @@ impl<'a> StaleReadsChecker<'a, '_> {
         Ok(())
     }
 
-    fn add_txn(&mut self, view: &'a OpView<'a>) -> Result<(), String> {
+    fn add_txn(&mut self, view: &'a OpView<'a>) -> Result<(), Invalid> {
         let is_list = self.history.model == Model::ListAppend;
         let mut steps =
             txn::parse_micro_ops(view, if is_list { &["append"] } else { &["w", "write"] })?;
@@ -134,7 +136,7 @@ impl<'a> StaleReadsChecker<'a, '_> {
         Ok(())
     }
 
-    fn add_range_read(&mut self, view: &'a OpView<'a>) -> Result<(), String> {
+    fn add_range_read(&mut self, view: &'a OpView<'a>) -> Result<(), Invalid> {
         let Some(range) = map::parse_range_read(view)? else { return Ok(()) };
         if let Some((name, found)) = range.find_malformed_entry() {
             self.outcome.add_finding(make_finding(view, name, None, &found));

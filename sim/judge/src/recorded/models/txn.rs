@@ -6,6 +6,8 @@
 //!
 //! Not checked: process order and predicates.
 
+use util::Invalid;
+
 use crate::datum::Datum;
 use crate::history::Status;
 use crate::recorded::cycle::{DependencyEdge, DependencyKind, find_forbidden_cycles};
@@ -31,7 +33,7 @@ pub(super) struct MicroOp<'a> {
 pub(super) fn parse_micro_ops<'a>(
     view: &OpView<'a>,
     writing: &[&str],
-) -> Result<Vec<MicroOp<'a>>, String> {
+) -> Result<Vec<MicroOp<'a>>, Invalid> {
     let wrong = || {
         view.op.invalid_op_error(&format!(
             "micro-operations must be [:r key value] or [:{} key value]",
@@ -39,15 +41,15 @@ pub(super) fn parse_micro_ops<'a>(
         ))
     };
     let response = view.output.filter(|output| **output != Datum::Absent);
-    let Datum::List(all) = response.unwrap_or(view.input) else { return Err(wrong()) };
+    let Datum::List(all) = response.unwrap_or(view.input) else { return Err(wrong().into()) };
     let mut steps = Vec::new();
     for step in all {
-        let [f, key, value] = collection_items(step) else { return Err(wrong()) };
+        let [f, key, value] = collection_items(step) else { return Err(wrong().into()) };
         match symbol_text(f) {
             Some("r" | "read") if response.is_none() => {}
             Some("r" | "read") => steps.push(MicroOp { is_write: false, key, value }),
             Some(f) if writing.contains(&f) => steps.push(MicroOp { is_write: true, key, value }),
-            _ => return Err(wrong()),
+            _ => return Err(wrong().into()),
         }
     }
     Ok(steps)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use events::LogSource;
 use host::unit::parse_instant;
+use util::{Invalid, invalid};
 
 use super::LineMatcher;
 
@@ -43,7 +44,7 @@ pub struct TimeRange {
 
 impl TimeRange {
     /// Parses `FROM..TO`, `FROM..` or `..TO`.
-    pub fn parse(text: &str) -> Result<TimeRange, String> {
+    pub fn parse(text: &str) -> Result<TimeRange, Invalid> {
         let (from, to) =
             text.split_once("..").ok_or("expected FROM..TO, such as 3s..3.8s, 3s.. or ..500ms")?;
         let parse_end = |end: &str, default_us| match end.trim() {
@@ -52,7 +53,7 @@ impl TimeRange {
         };
         let range = TimeRange { from_us: parse_end(from, 0)?, to_us: parse_end(to, u64::MAX)? };
         if range.from_us > range.to_us {
-            return Err(format!("the range is empty, because {from} is after {to}"));
+            return Err(invalid!("the range is empty, because {from} is after {to}"));
         }
         Ok(range)
     }

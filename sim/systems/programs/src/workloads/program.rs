@@ -30,6 +30,7 @@ use record::event::OpOutcome;
 use seed::service::{ObservedAttempt, OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use transcript::ClientOutputRecorder;
+use util::Invalid;
 
 use crate::workloads::reporter::HistoryRecorder;
 
@@ -228,7 +229,7 @@ impl ClientProgramLoad {
         client: &Client,
         phase: WorkloadPhase,
         op: u64,
-    ) -> Result<Launch, String> {
+    ) -> Result<Launch, Invalid> {
         let is_read_back = phase == WorkloadPhase::ReadBack;
         let runs = self.run_count(client);
         let mut launch = self.settings.launch(

@@ -10,6 +10,7 @@ use host::settings::Text;
 use host::unit::show_duration;
 use programs::{ClientSettings, ProjectSettings, run_with_listener};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -61,7 +62,7 @@ impl Workload for Setup {
 
 impl Setup {
     /// Repeats the command until it exits with 0, and keeps the last other code in `exit_code`.
-    async fn repeat(&self, client: &Client, exit_code: &mut Option<i32>) -> Result<(), String> {
+    async fn repeat(&self, client: &Client, exit_code: &mut Option<i32>) -> Result<(), Invalid> {
         let mut launch = self.settings.launch(
             &self.params.run.0,
             &client.host,

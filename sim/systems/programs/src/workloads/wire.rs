@@ -15,6 +15,7 @@ use http::{HttpReader, HttpResponse};
 use programs::{ReplyMonitor, ServerProblem};
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{OwnedFrame, Resp2Frame};
+use util::{Invalid, invalid};
 
 /// The timeout of one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -212,7 +213,7 @@ impl ServiceConnection {
     pub(crate) async fn call(
         &mut self,
         request: ServiceRequest<'_>,
-    ) -> Result<ServiceResponse, String> {
+    ) -> Result<ServiceResponse, Invalid> {
         self.problem = None;
         let result = self.exchange(request).await;
         match &result {
@@ -240,14 +241,14 @@ impl ServiceConnection {
         &mut self,
         request: ServiceRequest<'_>,
         closed: bool,
-    ) -> Result<Option<ServiceResponse>, String> {
+    ) -> Result<Option<ServiceResponse>, Invalid> {
         let decoded = match self.protocol {
             WireProtocol::Redis => decode_redis(&self.read_buffer, request)?,
             WireProtocol::Memcached => decode_memcached(&self.read_buffer)?,
             WireProtocol::Http => {
                 let response = self.http.read(&mut self.read_buffer, closed);
                 let response =
-                    response.map_err(|error| format!("the reply is not HTTP: {error}"))?;
+                    response.map_err(|error| invalid!("the reply is not HTTP: {error}"))?;
                 self.is_closed = response.as_ref().is_some_and(|it| it.closes);
                 return Ok(response.map(|it| interpret_http(it, request)));
             }
@@ -258,7 +259,7 @@ impl ServiceConnection {
         }))
     }
 
-    async fn exchange(&mut self, request: ServiceRequest<'_>) -> Result<ServiceResponse, String> {
+    async fn exchange(&mut self, request: ServiceRequest<'_>) -> Result<ServiceResponse, Invalid> {
         let disconnected = |_| String::new();
         let mut bytes = Bytes::from(self.protocol.encode(request));
         self.monitor.on_request(self.now_ns(), &bytes);
@@ -273,7 +274,7 @@ impl ServiceConnection {
                 return Ok(response);
             }
             if closed {
-                return Err(String::new());
+                return Err(String::new().into());
             }
             match self.receiver.recv().await.map_err(disconnected)? {
                 Some(more) => {

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use super::DurabilityChecker;
 use super::overwrites::AckedWriteIndex;
 use crate::datum::Datum;
@@ -36,7 +38,7 @@ struct StaleRead {
 }
 
 impl<'a> DurabilityChecker<'a> {
-    pub(super) fn check_keys(&mut self) -> Result<(), String> {
+    pub(super) fn check_keys(&mut self) -> Result<(), Invalid> {
         let mut keys = AccessesByKey::new();
         for (i, view) in self.views.iter().enumerate() {
             match self.history.model {
@@ -60,7 +62,7 @@ impl<'a> DurabilityChecker<'a> {
         Ok(())
     }
 
-    fn collect_op_accesses(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), String> {
+    fn collect_op_accesses(&self, i: usize, key: &mut KeyAccesses<'a>) -> Result<(), Invalid> {
         let view = &self.views[i];
         let action = match (self.history.model, view.function_name()) {
             (Model::Set, "add" | "broadcast") => Action::Append(Datum::Absent, None),
@@ -75,7 +77,8 @@ impl<'a> DurabilityChecker<'a> {
                 if self.history.model == Model::Set && !is_list {
                     return Err(view
                         .op
-                        .invalid_op_error("expected the elements of the set as a list"));
+                        .invalid_op_error("expected the elements of the set as a list")
+                        .into());
                 }
                 key.final_reads.extend(view.output.map(|found| (i, found)));
             }
@@ -90,7 +93,7 @@ impl<'a> DurabilityChecker<'a> {
         Ok(())
     }
 
-    fn collect_txn_accesses(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), String> {
+    fn collect_txn_accesses(&self, i: usize, keys: &mut AccessesByKey<'a>) -> Result<(), Invalid> {
         let view = &self.views[i];
         let appends = self.history.model == Model::ListAppend;
         let steps =
@@ -255,7 +258,7 @@ impl<'a> DurabilityChecker<'a> {
         &mut self,
         i: usize,
         keys: &mut AccessesByKey<'a>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let view = &self.views[i];
         let Some(range) = map::parse_range_read(view)? else { return Ok(()) };
         if let Some((name, found)) = range.find_malformed_entry() {

@@ -8,6 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use util::Invalid;
+
 use super::DurabilityChecker;
 use crate::datum::Datum;
 use crate::history::Status;
@@ -31,7 +33,7 @@ struct QueueOps<'a> {
 }
 
 impl<'a> DurabilityChecker<'a> {
-    fn collect_queue_ops(&self) -> Result<QueueOps<'a>, String> {
+    fn collect_queue_ops(&self) -> Result<QueueOps<'a>, Invalid> {
         let mut log = QueueOps::default();
         for (i, view) in self.views.iter().enumerate() {
             match (view.function_name(), view.output) {
@@ -51,7 +53,10 @@ impl<'a> DurabilityChecker<'a> {
                     log.emptying_final_reads.extend(view.op.is_final.then_some(i));
                 }
                 ("drain", _) => {
-                    return Err(view.op.invalid_op_error("expected the drained values as a list"));
+                    return Err(view
+                        .op
+                        .invalid_op_error("expected the drained values as a list")
+                        .into());
                 }
                 _ => return view.unsupported_op_error("enqueue, dequeue, drain"),
             }
@@ -59,7 +64,7 @@ impl<'a> DurabilityChecker<'a> {
         Ok(log)
     }
 
-    pub(super) fn check_queue(&mut self) -> Result<(), String> {
+    pub(super) fn check_queue(&mut self) -> Result<(), Invalid> {
         let QueueOps {
             mut enqueues,
             deliveries,
@@ -121,7 +126,7 @@ impl<'a> DurabilityChecker<'a> {
     }
 
     /// Each record of a final poll was sent, and at least as often as it has offsets.
-    fn check_final_polls_were_sent(&mut self) -> Result<(), String> {
+    fn check_final_polls_were_sent(&mut self) -> Result<(), Invalid> {
         let mut sent_at: BTreeMap<(String, Datum), Vec<i64>> = BTreeMap::new();
         let mut polls = Vec::new();
         for view in self.views.iter().filter(|view| view.status != Status::Fail) {
@@ -160,7 +165,7 @@ impl<'a> DurabilityChecker<'a> {
         Ok(())
     }
 
-    pub(super) fn check_kafka(&mut self) -> Result<(), String> {
+    pub(super) fn check_kafka(&mut self) -> Result<(), Invalid> {
         self.check_final_polls_were_sent()?;
         let mut sends = Vec::new();
         let mut final_polls = Vec::new();

@@ -11,6 +11,7 @@ use judge::Datum;
 use judge::recorded::{JepsenEvent, JepsenEventType};
 use programs::Request;
 use serde_json::{Map, Value};
+use util::{Invalid, invalid};
 
 /// An operation as a client printed it.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,7 +37,7 @@ const MISTAKEN_RESULT_FIELDS: [&str; 9] =
 pub(super) fn parse_operation_line(
     line: &str,
     is_stdout: bool,
-) -> Result<Option<PrintedOperation>, String> {
+) -> Result<Option<PrintedOperation>, Invalid> {
     let line = line.trim_start_matches('\u{feff}').trim();
     if let Some(object) = parse_json_object(line) {
         if is_operation(&object) {
@@ -46,7 +47,7 @@ pub(super) fn parse_operation_line(
         let lowercase =
             object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
         let why = "field names are in lower case: `type`, `process`, `f`, `key`, `value`";
-        return if is_operation(&lowercase) { Err(why.to_string()) } else { Ok(None) };
+        return if is_operation(&lowercase) { Err(why.to_string().into()) } else { Ok(None) };
     }
     let marks = [":f ", ":type :invoke", ":type :ok"];
     let is_edn = line.starts_with(['{', '#']) && marks.iter().any(|mark| line.contains(mark));
@@ -57,7 +58,7 @@ pub(super) fn parse_operation_line(
     if (line.starts_with('{') && has_function_field(line))
         || (is_stdout && is_wrapped_or_split_op(line))
     {
-        return Err(format!("the line is not valid JSON; {EXPECTED_FORMAT_HINT}"));
+        return Err(invalid!("the line is not valid JSON; {EXPECTED_FORMAT_HINT}"));
     }
     Ok(None)
 }
@@ -104,7 +105,7 @@ fn is_wrapped_or_split_op(line: &str) -> bool {
 fn parse_json_operation(
     line: &str,
     object: &Map<String, Value>,
-) -> Result<Option<PrintedOperation>, String> {
+) -> Result<Option<PrintedOperation>, Invalid> {
     let is_short = object.contains_key("in") || object.contains_key("out");
     if event_type(object).is_none() && (is_short || !object.contains_key("type")) {
         return parse_short_form_op(object).map(Some);
@@ -112,19 +113,19 @@ fn parse_json_operation(
     // If a misspelt `key` were ignored, all operations would be checked against the same register.
     let is_like_key = |name: &&String| suggest_spelling(name, ["key"]).is_some();
     if let Some(name) = object.keys().find(is_like_key).filter(|_| !object.contains_key("key")) {
-        return Err(format!("there is no field `{name}`; the key goes into `key`"));
+        return Err(invalid!("there is no field `{name}`; the key goes into `key`"));
     }
     parse_event_line(line)
 }
 
-fn parse_event_line(line: &str) -> Result<Option<PrintedOperation>, String> {
+fn parse_event_line(line: &str) -> Result<Option<PrintedOperation>, Invalid> {
     let Some(mut entry) = JepsenEvent::parse(line)? else { return Ok(None) };
     entry.key = entry.key.map(coerce_integer_strings);
     entry.value = coerce_integer_strings(entry.value);
     Ok(Some(PrintedOperation::Event(entry)))
 }
 
-fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, String> {
+fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, Invalid> {
     let field =
         |name: &str| object.get(name).filter(|value| !value.is_null()).map(short_form_datum);
     let f = object.get("f").and_then(Value::as_str);
@@ -145,7 +146,7 @@ fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, 
             if let Some(name) =
                 stray.filter(|_| kind == JepsenEventType::Ok && !object.contains_key("out"))
             {
-                return Err(format!(
+                return Err(invalid!(
                     "a read has `{name}` but no `out`, the value that was read or null"
                 ));
             }
@@ -156,13 +157,13 @@ fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, 
             let pair = pair.ok_or("a cas has no `in`, which is [expected, new]")?;
             let swapped = field("out").unwrap_or(Datum::Bool(true));
             if !matches!(swapped, Datum::Bool(_)) {
-                return Err("`out` of a cas is true or false: whether it swapped".to_string());
+                return Err("`out` of a cas is true or false: whether it swapped".into());
             }
             ("cas", Datum::List(pair.iter().map(short_form_datum).collect()), swapped)
         }
         "delete" => ("delete", Datum::Absent, Datum::Absent),
         other => {
-            return Err(format!(
+            return Err(invalid!(
                 "`f` is {other:?}; without `type` it is \"write\", \"read\", \"cas\" or \"delete\", and \
                  other operations need an \"invoke\" line and a completion"
             ));
@@ -174,7 +175,7 @@ fn parse_short_form_op(object: &Map<String, Value>) -> Result<PrintedOperation, 
     Ok(PrintedOperation::ShortForm { request, status: kind, output })
 }
 
-fn parse_op_status(status: Option<&Value>) -> Result<JepsenEventType, String> {
+fn parse_op_status(status: Option<&Value>) -> Result<JepsenEventType, Invalid> {
     let Some(status) = status.filter(|status| !status.is_null()) else {
         return Ok(JepsenEventType::Ok);
     };
@@ -187,7 +188,7 @@ fn parse_op_status(status: Option<&Value>) -> Result<JepsenEventType, String> {
         None if *status == true || matches!(status.as_u64(), Some(200..=299)) => {
             Ok(JepsenEventType::Ok)
         }
-        _ => Err(format!("`status` is {status}; expected \"ok\", \"fail\" or \"info\"")),
+        _ => Err(invalid!("`status` is {status}; expected \"ok\", \"fail\" or \"info\"")),
     }
 }
 

@@ -9,6 +9,7 @@ use judge::Datum;
 use judge::recorded::{JepsenEvent, JepsenEventType};
 use programs::{OutputLine, Request, ServerContacts, ServerWait};
 use seed::service::{ObservedAttempt, OpenRequest};
+use util::{Invalid, invalid};
 
 use super::activity::Activity;
 use super::line::{PrintedOperation, parse_operation_line};
@@ -103,9 +104,9 @@ impl ClientOutputRecorder {
         recorded.unwrap_or_else(|why| {
             let quoted = line.text.chars().take(QUOTED_CHARS_MAX).collect();
             if line.is_terminated {
-                self.reject_line(quoted, why);
+                self.reject_line(quoted, why.into());
             } else {
-                self.invalid_last_line = Some((quoted, why));
+                self.invalid_last_line = Some((quoted, why.into()));
             }
             false
         })
@@ -239,12 +240,12 @@ impl ClientOutputRecorder {
         }
     }
 
-    fn record_event(&mut self, entry: JepsenEvent, write: OutputWriteId) -> Result<(), String> {
+    fn record_event(&mut self, entry: JepsenEvent, write: OutputWriteId) -> Result<(), Invalid> {
         let process = entry.process.unwrap_or_default();
         self.record_unprinted_stall(false);
         if entry.kind == JepsenEventType::Invoke {
             if let Some(OpenOperation { pending, .. }) = self.open_operations.get(&process) {
-                return Err(format!(
+                return Err(invalid!(
                     "`{}` of the same process is still open; complete every operation with \"ok\", \
                      \"fail\" or \"info\", and give each thread its own `process`",
                     pending.request.describe()
@@ -266,7 +267,7 @@ impl ClientOutputRecorder {
             return Err(
                 "this process has no open operation; print a line with \"type\": \"invoke\" \
                  and the same `process` before each request"
-                    .to_string(),
+                    .into(),
             );
         };
         let request = pending.request.clone();
@@ -274,8 +275,8 @@ impl ClientOutputRecorder {
         self.activity.on_completion(&request, entry.kind, &entry.value);
         self.recorder.record_completion(pending, entry.kind, entry.value);
         if request.f != entry.f || (entry.key.is_some() && entry.key != request.key) {
-            return Err(format!("the open operation of this process is `{}`", request.describe()));
+            return Err(invalid!("the open operation of this process is `{}`", request.describe()));
         }
-        if invoked_in == write { Err(BUFFERED_OUTPUT_HINT.to_string()) } else { Ok(()) }
+        if invoked_in == write { Err(BUFFERED_OUTPUT_HINT.to_string().into()) } else { Ok(()) }
     }
 }

@@ -296,7 +296,7 @@ impl WireClient {
         let may_be_refusal = self.doubts_deletes
             && match &result {
                 // A server that does not want a request may close before the client has read its error.
-                Some(reply) => reply.as_ref().is_err_and(String::is_empty),
+                Some(reply) => reply.as_ref().is_err_and(|why| why.is_empty()),
                 // One with a limit of connections may leave the others in its backlog.
                 None => self.has_siblings && !self.has_had_response,
             };

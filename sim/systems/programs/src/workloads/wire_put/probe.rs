@@ -9,6 +9,7 @@ use host::unit::show_duration;
 use seed::service::{ProbeStage, ServiceEvent};
 use seed::workload::Client;
 use util::failure_counts::FailureCounts;
+use util::{Invalid, invalid};
 
 use super::client::{SendOutcome, WireClient};
 use super::keys::KeyId;
@@ -105,14 +106,14 @@ impl<'a> Probe<'a> {
             let Err(error) = self.attempt(&mut connection, &recorder, attempt).await else {
                 return self.client.host.emit(ServiceEvent::Served);
             };
-            errors.add(error.clone());
+            errors.add(error.clone().into());
             let last_timeout = self.params.within.max(self.client.settle_timeout());
             if clock.now() >= deadline && connection.timeout < last_timeout {
                 // A slow write is service too.
                 connection.timeout = last_timeout;
             } else if clock.now() >= deadline {
                 self.client.record_blocked_threads();
-                let error = errors.summary_ending_with(error);
+                let error = errors.summary_ending_with(error.into());
                 let why = format!("was not served within {}: {error}", show_duration(wait));
                 return self.client.host.emit(ServiceEvent::Unserved {
                     why,
@@ -130,11 +131,11 @@ impl<'a> Probe<'a> {
         connection: &mut WireClient,
         recorder: &HistoryRecorder,
         attempt: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         while let Some(key) = self.interrupted_keys.first() {
             let outcome = connection.get(attempt, key).await;
             if !outcome.has_response() {
-                return Err(format!("{} (reading {key:?})", connection.describe(&outcome)));
+                return Err(invalid!("{} (reading {key:?})", connection.describe(&outcome)));
             }
             self.interrupted_keys.pop_first();
         }
@@ -145,7 +146,7 @@ impl<'a> Probe<'a> {
         // A replica that lags is no outage, so the client records no further refusal while it waits.
         if self.primary.is_some() {
             let result = self.test_as_replica(connection, recorder, attempt, false).await;
-            return result.map_err(|detail| format!("{} refuses writes{detail}", connection.host));
+            return result.map_err(|detail| invalid!("{} refuses writes{detail}", connection.host));
         }
         let value = label(format!("new{attempt}-{}", self.client.host.name()), self.value_size);
         let outcome = connection.put(attempt, &key, &value).await;
@@ -155,11 +156,11 @@ impl<'a> Probe<'a> {
         }
         let refusal = connection.describe(&outcome);
         if self.stage == ProbeStage::WithMinorityCutOff || !outcome.may_be_from_replica() {
-            return Err(refusal);
+            return Err(refusal.into());
         }
         let result =
             self.test_as_replica(connection, recorder, attempt, outcome.is_redirect()).await;
-        result.map_err(|detail| format!("{refusal}{detail}"))
+        result.map_err(|detail| invalid!("{refusal}{detail}"))
     }
 
     /// Reads the fresh key, and writes an old one, which a store that never overwrites may refuse.
@@ -169,7 +170,7 @@ impl<'a> Probe<'a> {
         attempt: u64,
         key: &str,
         value: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let is_before_final_fault = self.stage != ProbeStage::AfterReadBack;
         if self.next_use == KeyUse::ReadFresh && self.params.reads.0 > 0 {
             match connection.get(attempt, key).await {
@@ -179,10 +180,10 @@ impl<'a> Probe<'a> {
                 // The final fault must follow the write closely, so a read that lags is not repeated.
                 outcome if is_before_final_fault && outcome.is_success() => {}
                 outcome if outcome.is_success() => {
-                    return Err(format!("a read of {key:?} does not return the new value"));
+                    return Err(invalid!("a read of {key:?} does not return the new value"));
                 }
                 outcome => {
-                    return Err(format!("{} (reading {key:?})", connection.describe(&outcome)));
+                    return Err(invalid!("{} (reading {key:?})", connection.describe(&outcome)));
                 }
             }
             self.next_use = KeyUse::WriteOld;
@@ -197,7 +198,7 @@ impl<'a> Probe<'a> {
                 return Ok(());
             }
             if !outcome.is_success() {
-                return Err(format!("{} (writing {old_key:?})", connection.describe(&outcome)));
+                return Err(invalid!("{} (writing {old_key:?})", connection.describe(&outcome)));
             }
             self.next_use = KeyUse::DeleteOld;
         }
@@ -208,7 +209,7 @@ impl<'a> Probe<'a> {
                 self.next_use = KeyUse::WriteOld;
             }
             if !outcome.is_success() {
-                return Err(format!("{} (deleting {old_key:?})", connection.describe(&outcome)));
+                return Err(invalid!("{} (deleting {old_key:?})", connection.describe(&outcome)));
             }
         }
         Ok(())
@@ -222,7 +223,7 @@ impl<'a> Probe<'a> {
         recorder: &HistoryRecorder,
         attempt: u64,
         has_redirected: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Invalid> {
         let key = &KeyId::of_marker(self.params.keys, 0).name(self.client);
         let value = &format!("stage{}", self.stage as u8);
         let put = ServiceRequest::Put { key, value };
@@ -243,12 +244,12 @@ impl<'a> Probe<'a> {
                 }
                 outcome if outcome.is_redirect() => Ok(()),
                 outcome if outcome.is_success() => {
-                    Err(format!(", and a write that {name} acknowledged has not reached it"))
+                    Err(invalid!(", and a write that {name} acknowledged has not reached it"))
                 }
                 _ => {
                     // The next attempt shows what the host says now.
                     self.primary = None;
-                    Err(format!(
+                    Err(invalid!(
                         ". {name} accepts writes, but {home} neither serves nor redirects a read of them"
                     ))
                 }
@@ -258,7 +259,7 @@ impl<'a> Probe<'a> {
         if has_redirected && connection.send(put).await.is_success() {
             Ok(())
         } else {
-            Err(String::new())
+            Err(String::new().into())
         }
     }
 }
