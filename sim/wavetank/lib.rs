@@ -20,11 +20,6 @@
 //! Each run of the client therefore repeats the test up to [`Storm::run`], on a simulated host,
 //! without the test's environment variables, and skipping its other storms. That code must reach
 //! the same storm with the same settings, or the storm fails.
-//!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from these docs are either names from earlier
-//! releases, which keep working, or internal, and may change in any version.
 
 #![warn(missing_docs)]
 

@@ -9,11 +9,6 @@
 //!
 //! Not supported: transactions, quotas, authentication, topic compaction.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! The same broker serves real Kafka clients and runs in simulation:

@@ -10,11 +10,6 @@
 //! Not supported: commands, clients and snapshots. The log holds only the entries that leaders
 //! append themselves.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! In this scenario, five servers start together and elect a leader:

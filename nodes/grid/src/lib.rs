@@ -21,11 +21,6 @@
 //! fsynced when a checkpoint requires it. With one replica, a power loss discards everything
 //! written since then.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! A built-in scenario streams rows into the grid:

@@ -71,11 +71,6 @@ pub fn digest(row: u64) -> u64 {
     salted_hash(row, DIGEST_SALT)
 }
 
-/// Returns a placeholder body of zeroes for `rows` rows of the default size.
-pub fn placeholder_body(rows: u32) -> Bytes {
-    placeholder_body_sized(rows, ROW_BYTES)
-}
-
 /// Returns a placeholder body of zeroes for `rows` rows of `row_bytes` each. The total must not
 /// exceed [`BODY_MAX`].
 pub fn placeholder_body_sized(rows: u32, row_bytes: u64) -> Bytes {

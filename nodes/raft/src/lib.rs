@@ -10,11 +10,6 @@
 //!
 //! Not supported: follower reads.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! This node starts one group, proposes a command and shuts down. A real application passes its own

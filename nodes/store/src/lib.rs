@@ -7,11 +7,6 @@
 //! [`run`] runs a node and is called at each boot; [`client::Client`] is its client. Not supported:
 //! watches, multi-key transactions.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! A client writes a key and reads it back:

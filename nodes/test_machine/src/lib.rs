@@ -8,11 +8,6 @@
 //! chooses: one of each file's changes, optionally ending in garbage, and one of the directory
 //! changes.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from them are names from earlier releases, which
-//! keep working.
-//!
 //! # Example
 //!
 //! A new file whose directory was not fsynced survives a process crash, but not a power loss:

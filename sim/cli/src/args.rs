@@ -11,15 +11,15 @@ mod values;
 
 use clap::ValueEnum;
 
-pub use aimed_seed::expand_aimed_seed;
+pub(crate) use aimed_seed::expand_aimed_seed;
 pub use changes::{CheckFlags, RunOverrideArgs};
 pub use debug::{GdbProcessArg, ProgramDebugArgs, StopArg};
 pub use findings::CiReportArgs;
 pub use runner::{InconclusiveLimitArgs, SweepRunnerArgs};
-pub use search::{SearchArgs, detached_file_error, word_after_search};
-pub use values::{
-    crash_model_parser, parse_env_var, parse_memory_limit, parse_seed, parse_seed_range, setting,
-};
+pub use search::SearchArgs;
+pub(crate) use search::{detached_file_error, word_after_search};
+pub(crate) use values::{crash_model_parser, parse_env_var, parse_memory_limit};
+pub use values::{parse_seed, parse_seed_range, setting};
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

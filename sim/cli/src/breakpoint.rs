@@ -97,7 +97,7 @@ impl BreakpointObserver {
     }
 
     /// Explains why no event of the finished run matched. Returns `None` if one did.
-    pub fn why_never_hit(&self) -> Option<String> {
+    pub(crate) fn why_never_hit(&self) -> Option<String> {
         if self.has_hit {
             return None;
         }

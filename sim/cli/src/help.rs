@@ -9,7 +9,7 @@ use clap::Command;
 type CommandGroup = (&'static str, &'static [&'static str]);
 
 /// The commands on the first screen.
-pub const MAIN_COMMAND_GROUPS: [CommandGroup; 5] = [
+pub(crate) const MAIN_COMMAND_GROUPS: [CommandGroup; 5] = [
     ("Get started", &["tour", "list", "explain", "incidents"]),
     ("Test your own program", &["storm", "crash", "judge"]),
     ("Reproduce a bug by its seed", &["run", "shrink", "state", "verify"]),
@@ -18,7 +18,7 @@ pub const MAIN_COMMAND_GROUPS: [CommandGroup; 5] = [
 ];
 
 /// The commands that only `help --all` lists.
-pub const EXTRA_COMMAND_GROUPS: [CommandGroup; 3] = [
+pub(crate) const EXTRA_COMMAND_GROUPS: [CommandGroup; 3] = [
     ("Inspect and validate", &["show", "diff", "cause", "check-program", "compare"]),
     ("Shell integration", &["completions", "man"]),
     ("Maintain this project", &["plants", "reproduce", "update-results", "calibrate"]),
@@ -30,7 +30,7 @@ pub const ABOUT: &str = "\
     programs.";
 
 /// The description of the exit codes.
-pub const EXIT_CODES_HELP: &str = "\
+pub(crate) const EXIT_CODES_HELP: &str = "\
 Exit codes: 0 passed or symptoms shown, 1 safety violation, 2 liveness violation, 3 node panic,
 4 nondeterminism, 5 symptoms not shown, 6 unknown or vacuous, 7 livelock or deadlock, 8 memory or
 time limit exceeded or worker died, 64 usage error, 65 invalid input file, 74 I/O error,
@@ -49,7 +49,7 @@ Examples:
 /// Returns the top-level help for a binary that is invoked as `program`. The examples are shown
 /// only for `wavetank`, because other binaries may have different scenarios.
 /// With `all`, it also lists the less common commands and the exit codes.
-pub fn format_top_level_help(program: &str, command: &Command, all: bool) -> String {
+pub(crate) fn format_top_level_help(program: &str, command: &Command, all: bool) -> String {
     let mut text = format!("{ABOUT}\n\nUsage: {program} [COMMAND] [OPTIONS]\n\n");
     let more = if all { &EXTRA_COMMAND_GROUPS[..] } else { &[] };
     for (group, names) in MAIN_COMMAND_GROUPS.iter().chain(more) {

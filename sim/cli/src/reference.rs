@@ -6,7 +6,7 @@ use crate::help::{EXIT_CODES_HELP, EXTRA_COMMAND_GROUPS, MAIN_COMMAND_GROUPS};
 use crate::render::reference::{Entry, Parameter, Part, Topic};
 
 /// Returns an entry for each visible command of `root`, which is invoked as `program`.
-pub fn command_entries(root: Command, program: &'static str) -> Vec<Entry> {
+pub(crate) fn command_entries(root: Command, program: &'static str) -> Vec<Entry> {
     let mut root = root.bin_name(program);
     root.build();
     let mut entries = Vec::new();

@@ -445,7 +445,7 @@ impl<'a> SettingsReader<'a> {
                 }
             };
             if let Err(why) = set(field.name, &text) {
-                // A released `Setting` returns only text, which may already state the range.
+                // A `Setting` returns only text, which may already state the range.
                 let range = field.allowed.replace("..", " to ");
                 let is_complete = field.kind == "word" || why.contains(&range);
                 let text = if is_complete { why } else { format!("{why} (allowed: {range})") };

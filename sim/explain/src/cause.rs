@@ -1,6 +1,6 @@
 //! Finds the instant after which a failing seed was bound to fail.
 //!
-//! [`find`] is the entry point. Like [`search_for_knee`], it reruns the seed with fresh
+//! [`find`] is the entry point. It reruns the seed with fresh
 //! randomness from each of a series of instants (the *ladder*). [`knee`] then picks the interval in
 //! which the fraction of failing runs rises.
 
@@ -8,6 +8,4 @@ mod find;
 mod ladder;
 
 pub use find::{CauseSearchConfig, CauseSearchResult, EarlyStopReason, find_cause};
-pub use ladder::{
-    BranchPoint, FailureToExplain, KneeSearchResult, knee, measure_failure_rates, search_for_knee,
-};
+pub use ladder::{BranchPoint, FailureToExplain, KneeSearchResult, knee};

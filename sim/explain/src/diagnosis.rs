@@ -33,7 +33,7 @@ pub type RunSeedFn<'a> = &'a dyn Fn(&Arc<Scenario>, &Options) -> Result<Outcome,
 
 /// Replays `run`, a run of `scenario_name` with `overrides`, without its final fault. Returns `None`
 /// without replaying unless the failure was detected by a read after a final power loss or crash.
-pub fn replay_without_final_fault(
+pub(crate) fn replay_without_final_fault(
     session: &Session,
     scenario_name: &str,
     overrides: &RunOverrides,
@@ -77,7 +77,7 @@ pub struct TimeoutDiagnosis {
 
 /// Replays `run`, a run of `scenario_name` with `overrides`, with much more time to recover. Returns
 /// `None` without replaying unless it failed because it gave up waiting for a program.
-pub fn replay_with_longer_settle(
+pub(crate) fn replay_with_longer_settle(
     session: &Session,
     scenario_name: &str,
     overrides: &RunOverrides,

@@ -18,7 +18,7 @@ use crate::investigation::{
     DetailedTrace, NeededFaults, find_needed_faults, is_same_failure, replay_without_faults,
     trace_in_detail,
 };
-use crate::loss_cause::add_power_loss_note_until;
+use crate::loss_cause::add_power_loss_note;
 use crate::result::SeedResult;
 
 /// The budget of a command's report.
@@ -94,7 +94,7 @@ impl Explainer<'_> {
         let mut findings = Findings::default();
         let Some(violation) = run.class.and(run.violations.first()) else {
             // A scenario may expect its violation, and a program's report still has the cause.
-            add_power_loss_note_until(session, scenario, options, run, stop)?;
+            add_power_loss_note(session, scenario, options, run, stop)?;
             return Ok(findings);
         };
         let failed_at = run.evidence.failed_at(violation.at_ns);
@@ -112,7 +112,7 @@ impl Explainer<'_> {
             findings.detailed_trace = trace_in_detail(session, scenario, options, run, stop);
         }
         if may_need_faults && self.finds_power_loss {
-            add_power_loss_note_until(session, scenario, options, run, stop)?;
+            add_power_loss_note(session, scenario, options, run, stop)?;
         }
         // Programs are slow to replay, and this note already names the cause.
         let is_explained = run.syscalls > 0

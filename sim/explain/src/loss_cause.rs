@@ -26,7 +26,7 @@ use seed::scenario::Scenario;
 use crate::investigation::with_only_faults;
 
 /// The wall-clock time after which [`add_power_loss_note`] cancels its replays.
-pub const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
+pub(crate) const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The number of other continuations that test whether a Rust node's loss is the cause. Without the
 /// loss, none may fail.
@@ -77,20 +77,9 @@ pub fn add_callers(
     Ok(())
 }
 
-/// Adds a note to `run` if it has a violation that a power loss explains.
+/// Adds a note to `run` if it has a violation that a power loss explains. If `stop` ends the replays,
+/// the note may name more operations than it needs, or be missing.
 pub fn add_power_loss_note(
-    session: &Session,
-    scenario: &Arc<Scenario>,
-    options: &Options,
-    run: &mut Outcome,
-) -> Result<(), Error> {
-    let deadline = Instant::now() + REDUCTION_TIME_MAX;
-    add_power_loss_note_until(session, scenario, options, run, &|| Instant::now() >= deadline)
-}
-
-/// Like [`add_power_loss_note`]. If `stop` ends the replays, the note may name more operations than
-/// it needs, or be missing.
-pub fn add_power_loss_note_until(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,

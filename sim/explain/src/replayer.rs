@@ -51,7 +51,7 @@ impl<'a> Replayer<'a> {
         self.run_attached(scenario, options, None)
     }
 
-    pub fn run_attached(
+    pub(crate) fn run_attached(
         &self,
         scenario: &Arc<Scenario>,
         options: &Options,

@@ -529,7 +529,7 @@ pub fn saved_plans_exit_code(replayed: &[PlanReplayReport]) -> i32 {
 /// Chooses the path for a plan, relative to the project root: in `scratch` if given, or else in the
 /// directory of saved plans. The file name is sanitised. It gets a numeric suffix if a plan of that
 /// name has different injected bugs, settings or muted checks.
-pub fn choose_plan_path(
+pub(crate) fn choose_plan_path(
     root: &Path,
     plan: &Plan,
     scratch: Option<&Path>,
@@ -564,7 +564,7 @@ pub fn choose_plan_path(
 }
 
 /// Returns the current envelope: named hashes of everything that a plan's outcome depends on.
-pub fn current_dependency_hashes(
+pub(crate) fn current_dependency_hashes(
     root: &Path,
     scenario: &Scenario,
 ) -> Result<BTreeMap<String, String>, Error> {

@@ -8,8 +8,7 @@ mod compare;
 mod run;
 mod witness;
 
-pub use compare::{
-    Difference, DivergencePoint, HostDivergence, RunFingerprint, compare, find_divergence,
-};
+pub(crate) use compare::find_divergence;
+pub use compare::{Difference, DivergencePoint, HostDivergence, RunFingerprint, compare};
 pub use run::{Divergence, RerunMismatch, VerifyResult, verify_determinism};
 pub use witness::run_as_perturbed_child;

@@ -55,7 +55,7 @@ impl Extents {
     }
 
     /// Removes and returns everything in `from..to`.
-    pub fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
+    pub(crate) fn remove_range(&mut self, from: u64, to: u64) -> ExtentList {
         if from >= to || from >= self.end() {
             return ExtentList::new();
         }
@@ -68,12 +68,12 @@ impl Extents {
     }
 
     /// The number of stored bytes in `from..to`.
-    pub fn stored_bytes_in(&self, from: u64, to: u64) -> u64 {
+    pub(crate) fn stored_bytes_in(&self, from: u64, to: u64) -> u64 {
         self.slices_in_range(from, to).map(|(_, piece)| piece.len() as u64).sum()
     }
 
     /// The end of the last stored byte below `offset`, or 0.
-    pub fn end_of_data_before(&self, offset: u64) -> u64 {
+    pub(crate) fn end_of_data_before(&self, offset: u64) -> u64 {
         let in_tail = self.tail[..self.tail.partition_point(|(at, _)| *at < offset)].last();
         let in_tail = in_tail.map(|(at, part)| (at, part));
         let last = in_tail.or_else(|| self.by_offset.range(..offset).next_back());
@@ -81,7 +81,11 @@ impl Extents {
     }
 
     /// The slices that overlap `from..to`, trimmed to that range.
-    pub fn slices_in_range(&self, from: u64, to: u64) -> impl Iterator<Item = (u64, Bytes)> + '_ {
+    pub(crate) fn slices_in_range(
+        &self,
+        from: u64,
+        to: u64,
+    ) -> impl Iterator<Item = (u64, Bytes)> + '_ {
         let start = self.by_offset.range(..=from).next_back().map_or(from, |(at, _)| *at);
         let first_in_tail = self.tail.partition_point(|(at, part)| extent_end(*at, part) <= from);
         let tail = self.tail[first_in_tail..].iter().take_while(move |(at, _)| *at < to);
@@ -125,7 +129,7 @@ fn push_zeroes(out: &mut Chunks, mut count: u64) {
 }
 
 /// The total number of bytes in a list of extents.
-pub fn total_extent_bytes(extents: &ExtentList) -> u64 {
+pub(crate) fn total_extent_bytes(extents: &ExtentList) -> u64 {
     extents.iter().map(|(_, part)| part.len() as u64).sum()
 }
 

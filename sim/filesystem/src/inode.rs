@@ -104,10 +104,6 @@ pub enum LowerDirectory {
     Real(PathBuf),
 }
 
-// An image never changes, and a released type that contains a file system has these traits.
-impl std::panic::UnwindSafe for LowerDirectory {}
-impl std::panic::RefUnwindSafe for LowerDirectory {}
-
 /// A lower entry is installed before it is changed or removed, and never shows through again. A power
 /// loss therefore treats it as any other file, and no whiteouts are needed.
 #[derive(Clone, Debug)]
@@ -208,7 +204,7 @@ impl Inode {
     }
 
     /// The contents, if this is a regular file.
-    pub fn contents_mut(&mut self) -> Option<&mut Contents> {
+    pub(crate) fn contents_mut(&mut self) -> Option<&mut Contents> {
         if let Body::Regular(contents) = &mut self.body { Some(contents) } else { None }
     }
 

@@ -99,7 +99,7 @@ impl LatentDamageRange {
 }
 
 /// Returns the parts of the extents that are within `from..to`.
-pub fn clip_extents(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
+pub(crate) fn clip_extents(extents: &ExtentList, from: u64, to: u64) -> ExtentList {
     let clip_extent = |(at, part): &(u64, Bytes)| {
         let a = (*at).max(from);
         let b = (at + part.len() as u64).min(to);
@@ -122,7 +122,7 @@ impl LatentDamage {
     }
 
     /// Removes the damage in a range that was overwritten or truncated.
-    pub fn clear_range(&mut self, from: u64, to: u64) {
+    pub(crate) fn clear_range(&mut self, from: u64, to: u64) {
         if from >= to || self.0.iter().all(|l| l.end() <= from || l.offset >= to) {
             return;
         }
@@ -131,7 +131,7 @@ impl LatentDamage {
     }
 
     /// Removes and returns the damage that becomes visible by `onset`.
-    pub fn take_visible(&mut self, onset: DamageOnset) -> Vec<LatentDamageRange> {
+    pub(crate) fn take_visible(&mut self, onset: DamageOnset) -> Vec<LatentDamageRange> {
         self.0.extract_if(.., |l| l.cause.shows <= onset).collect()
     }
 

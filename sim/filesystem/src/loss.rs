@@ -27,7 +27,7 @@ impl Remains {
         Remains { kept: kept.into_iter().collect(), size: None }
     }
 
-    pub fn is_torn(&self) -> bool {
+    pub(crate) fn is_torn(&self) -> bool {
         !self.kept.is_empty() || self.size.is_some()
     }
 }
@@ -59,7 +59,7 @@ struct LostBytes {
 
 impl Persistence {
     /// The loss of everything that is pending.
-    pub fn total_loss(&self) -> Loss {
+    pub(crate) fn total_loss(&self) -> Loss {
         Loss::of(self.pending().iter().map(|operation| operation.id))
     }
 
@@ -100,7 +100,7 @@ impl Persistence {
     }
 
     /// The state that `loss` leaves.
-    pub fn state_after(&self, loss: &Loss) -> Tree {
+    pub(crate) fn state_after(&self, loss: &Loss) -> Tree {
         let mut tree = self.durable.clone();
         for operation in self.pending() {
             match (loss.0.get(&operation.id), operation.as_write()) {

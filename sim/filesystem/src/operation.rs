@@ -110,12 +110,12 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    pub fn as_write(&self) -> Option<&Write> {
+    pub(crate) fn as_write(&self) -> Option<&Write> {
         if let Change::Write(write) = &self.change { Some(write) } else { None }
     }
 
     /// The directory entries that the operation sets or removes, with their new inodes.
-    pub fn entry_updates(&self) -> Vec<(&Dentry, Option<InodeNumber>)> {
+    pub(crate) fn entry_updates(&self) -> Vec<(&Dentry, Option<InodeNumber>)> {
         let inode = Some(self.inode);
         match &self.change {
             Change::Create(dentry) | Change::Link(dentry) => vec![(dentry, inode)],
@@ -132,7 +132,7 @@ impl Operation {
     }
 
     /// The inode whose name a rename takes.
-    pub fn displaced_inode(&self) -> Option<InodeNumber> {
+    pub(crate) fn displaced_inode(&self) -> Option<InodeNumber> {
         match self.change {
             Change::Rename { replaced, .. } => replaced,
             Change::Exchange { other, .. } => Some(other),
@@ -150,7 +150,7 @@ impl Operation {
     }
 
     /// The length of the file's prefix that the operation leaves unchanged.
-    pub fn untouched_len(&self) -> u64 {
+    pub(crate) fn untouched_len(&self) -> u64 {
         match &self.change {
             Change::Write(write) => write.span().start,
             Change::Resize { from, to } => *from.min(to),
@@ -160,7 +160,7 @@ impl Operation {
     }
 
     /// The range whose data the operation removes from a file.
-    pub fn discarded_range(&self) -> Option<Range<u64>> {
+    pub(crate) fn discarded_range(&self) -> Option<Range<u64>> {
         match &self.change {
             Change::Resize { from, to } if to < from => Some(*to..u64::MAX),
             Change::PunchHole(range) => Some(range.clone()),

@@ -148,7 +148,7 @@ impl PersistenceModel {
     }
 
     /// Whether the fsync of a new file also persists its path.
-    pub fn fsync_persists_names(self) -> bool {
+    pub(crate) fn fsync_persists_names(self) -> bool {
         matches!(self, PersistenceModel::Ext4 | PersistenceModel::Btrfs)
     }
 

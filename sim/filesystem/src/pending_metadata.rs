@@ -31,7 +31,7 @@ impl PendingMetadata {
     }
 
     /// Whether any operation changes the size or the blocks of a file.
-    pub fn has_layout_changes(&self) -> bool {
+    pub(crate) fn has_layout_changes(&self) -> bool {
         self.layout_count > 0
     }
 
@@ -75,7 +75,7 @@ impl PendingMetadata {
     }
 
     /// The operations before `end` that change an inode or its names.
-    pub fn changes_to(
+    pub(crate) fn changes_to(
         &self,
         inode: InodeNumber,
         end: OperationId,

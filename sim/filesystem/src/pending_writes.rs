@@ -49,12 +49,12 @@ impl PendingWrites {
         self.by_file.values().flat_map(|file| &file.operations)
     }
 
-    pub fn newest_to(&self, inode: InodeNumber) -> Option<&Write> {
+    pub(crate) fn newest_to(&self, inode: InodeNumber) -> Option<&Write> {
         self.by_file.get(&inode)?.operations.back().map(write_of)
     }
 
     /// The newest write to each of the `count` newest files.
-    pub fn newest_of_files(&self, count: usize) -> impl Iterator<Item = &Operation> {
+    pub(crate) fn newest_of_files(&self, count: usize) -> impl Iterator<Item = &Operation> {
         self.by_file.values().rev().take(count).filter_map(|file| file.operations.back())
     }
 
@@ -65,7 +65,7 @@ impl PendingWrites {
     }
 
     /// The writes to a file before `end`. The caller must keep their ranges.
-    pub fn to_mut(
+    pub(crate) fn to_mut(
         &mut self,
         inode: InodeNumber,
         end: OperationId,
@@ -77,7 +77,7 @@ impl PendingWrites {
     }
 
     /// The lowest offset of the writes to a file from operation `start` on.
-    pub fn lowest_offset(&self, inode: InodeNumber, start: OperationId) -> Option<u64> {
+    pub(crate) fn lowest_offset(&self, inode: InodeNumber, start: OperationId) -> Option<u64> {
         let file = self.by_file.get(&inode)?;
         let first = file.operations.partition_point(|operation| operation.id < start);
         let mut offsets = file.operations.range(first..).map(Operation::untouched_len);

@@ -64,7 +64,7 @@ impl Tree {
     }
 
     /// Like [`Tree::find`], with `top` as the root.
-    pub fn find_below(&self, top: InodeNumber, path: &Path) -> Option<InodeNumber> {
+    pub(crate) fn find_below(&self, top: InodeNumber, path: &Path) -> Option<InodeNumber> {
         let mut names = path.iter().filter(|name| *name != "/");
         names.try_fold(top, |directory, name| self.child(directory, name))
     }

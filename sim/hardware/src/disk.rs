@@ -183,7 +183,8 @@ impl DirtyPageTracker {
     }
 
     /// The bytes of a file that are in flight to the device. An fsync must wait for them.
-    pub fn in_flight_bytes(&self, file: FileNo) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn in_flight_bytes(&self, file: FileNo) -> u64 {
         self.files.get(&file).map_or(0, |state| state.in_flight_bytes)
     }
 
@@ -193,7 +194,7 @@ impl DirtyPageTracker {
     }
 
     /// When the oldest dirty byte that is not in flight was written.
-    pub fn oldest_dirty_time(&self) -> Option<Time> {
+    pub(crate) fn oldest_dirty_time(&self) -> Option<Time> {
         self.files_by_dirty_age.first().map(|age| age.0)
     }
 

@@ -87,7 +87,7 @@ impl MemoryParams {
     };
 
     /// How long a full collection stops the world.
-    pub fn full_pause(&self, live: u64, large: u64) -> Time {
+    pub(crate) fn full_pause(&self, live: u64, large: u64) -> Time {
         let cost = |bytes: u64, per_mb: u64| u128::from(bytes) * u128::from(per_mb);
         let moved = cost(live, self.pause_per_live_mb_ns);
         let moved = moved + cost(large, self.pause_per_large_mb_ns);

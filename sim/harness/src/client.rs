@@ -192,7 +192,7 @@ impl ClientRun {
     }
 
     /// The oldest operation in progress, and how long it has waited.
-    pub fn oldest_open_operation(&self) -> Option<(String, Duration)> {
+    pub(crate) fn oldest_open_operation(&self) -> Option<(String, Duration)> {
         let activity = self.activity.lock();
         let (started_at, request) = activity.open.values().next()?;
         Some((request.describe(), Duration::from_nanos(self.now_ns() - started_at)))

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use events::ProgramEvent;
 use explain::anchored::PlanSearch;
 use explain::explanation::{Explainer, ExplanationBudget};
-use explain::loss_cause::add_power_loss_note_until;
+use explain::loss_cause::add_power_loss_note;
 use explain::replay::save_shrunk_plan;
 use explain::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use host::NoteKind;
@@ -66,7 +66,7 @@ struct Run {
 
 impl Test {
     /// Reports a seed that a sweep has found, and shrinks it.
-    pub fn explain_seed(&self, seed: &str) -> Result<TestResult, Error> {
+    pub(crate) fn explain_seed(&self, seed: &str) -> Result<TestResult, Error> {
         let mut run = self.run_of_seed(seed)?;
         let shrunk = self.shrink(&mut run);
         let report = self.report(&run)?;
@@ -89,7 +89,7 @@ impl Test {
     }
 
     /// Prints that `seed` fails. The harness shows the report only when the test ends.
-    pub fn announce_seed(&self, seed: &str, failure: &str) {
+    pub(crate) fn announce_seed(&self, seed: &str, failure: &str) {
         self.announce(&self.command(SEED_VARIABLE, seed), failure);
     }
 
@@ -136,7 +136,7 @@ impl Test {
         self.report(&self.run_of_seed(seed)?)
     }
 
-    pub fn replay_plan(&self, path: PathBuf) -> Result<TestResult, Error> {
+    pub(crate) fn replay_plan(&self, path: PathBuf) -> Result<TestResult, Error> {
         let run = self.run_of_plan(path)?;
         let Test { session, invocation: Invocation { name, directory, .. }, .. } = self;
         let Some(search) =
@@ -192,7 +192,7 @@ impl Test {
     }
 
     /// Runs `seed` without faults, but with all disks wiped when all hosts are down.
-    pub fn run_wipe_control(&self, seed: u64) -> Result<WipeResult, Error> {
+    pub(crate) fn run_wipe_control(&self, seed: u64) -> Result<WipeResult, Error> {
         let mut run = self.run_of_seed(&format!("{seed}{WITHOUT_FAULTS}"))?;
         let host_count = run.scenario.cluster.hosts.to_string();
         run.overrides.settings.push(("tolerates.forgets".into(), host_count));
@@ -211,7 +211,7 @@ impl Test {
     }
 
     /// Says where two runs of a seed differ, after the report of one of them if that fails.
-    pub fn explain_nondeterminism(&self, seed: &str) -> Result<String, Error> {
+    pub(crate) fn explain_nondeterminism(&self, seed: &str) -> Result<String, Error> {
         let mut run = self.run_of_seed(seed)?;
         let mut text = self.report(&run)?.err().map_or(String::new(), |report| report + "\n");
         let advice = self.context.mode.nondeterminism_advice();
@@ -311,7 +311,7 @@ impl Test {
         text += &report::shrink::render_plan(&result, &smallest.command);
         let mut replay = self.execute(&smallest)?;
         let share = ExplanationBudget::start(SMALLEST_LOSS_TIME, Duration::ZERO);
-        add_power_loss_note_until(
+        add_power_loss_note(
             &self.session,
             &smallest.scenario,
             &smallest.options,

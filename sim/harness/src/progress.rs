@@ -16,7 +16,7 @@ impl Progress {
         Progress { test: test.to_string(), total, done: 0, shown_at: Instant::now() }
     }
 
-    pub fn count_run(&mut self) {
+    pub(crate) fn count_run(&mut self) {
         self.done += 1;
         if self.shown_at.elapsed() >= INTERVAL {
             self.shown_at = Instant::now();

@@ -51,7 +51,7 @@ fn value_of(request: &Request) -> Option<&Datum> {
 impl WipeControl {
     /// In the control run, the first call replaces the disks of all servers. Those that no other fault
     /// keeps down boot immediately.
-    pub fn wipe_if_attached(engine: &Client) {
+    pub(crate) fn wipe_if_attached(engine: &Client) {
         let Some(control) = engine.host.attachment::<WipeControl>() else { return };
         if std::mem::replace(&mut control.0.lock().is_wiped, true) {
             return;

@@ -2,7 +2,7 @@
 //!
 //! A node is an async function that takes a [`Host`]. All access to time, randomness, threads,
 //! files, connections and event logging goes through it. There are two backends: [`real`], built on
-//! tokio and the operating system, and the simulated one in the `kernel` crate. The [`conformance`]
+//! tokio and the operating system, and the simulated one in the `seed` crate. The `conformance`
 //! suite runs against both, to verify that the simulated backend behaves like the real one.
 //!
 //! Every request is a [`backend::Op`]. Submitting it returns a ticket, which is polled until the
@@ -15,9 +15,8 @@
 //!
 //! # Supported API
 //!
-//! Everything in these docs: [`Host`] and its handles, the macros for settings and events, and the
-//! real backend. Items that are hidden from these docs are either names from earlier releases,
-//! which keep working, or internal, and may change in any version.
+//! [`Host`] and its handles, the macros for settings and events, [`settings`], [`unit`] and the real
+//! backend. The other modules serve the simulator, and may change in any version.
 //!
 //! # Example
 //!

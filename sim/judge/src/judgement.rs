@@ -64,17 +64,9 @@ pub fn decide(part: &Subhistory, budget: &mut u64) -> Ruling {
     }
 }
 
-/// Returns a linearization of a subhistory as operation indices, if one is found within `budget`.
-pub fn find_linearization(part: &Subhistory, budget: &mut u64) -> Option<Vec<usize>> {
-    match search_linearization(part, &ProgramOrder::new(), budget) {
-        SearchResult::Linearizable(order) => Some(order),
-        _ => None,
-    }
-}
-
 /// Checks independent subhistories with a shared budget. `budget` counts search steps (visits to
 /// the event list). A hundred million take about half a second.
-pub fn decide_all(parts: &[Subhistory], budget: u64) -> Decision {
+pub(crate) fn decide_all(parts: &[Subhistory], budget: u64) -> Decision {
     let mut order: Vec<usize> = (0..parts.len()).collect();
     order.sort_by_key(|i| parts[*i].ops.len());
     let mut search_budget = budget;

@@ -52,7 +52,7 @@ impl Action {
     }
 
     /// Prefixes each partition name with `topic/`.
-    pub fn prefix_with_topic(&mut self, topic: &str) {
+    pub(crate) fn prefix_with_topic(&mut self, topic: &str) {
         let name = |partition: &mut String| partition.insert_str(0, &format!("{topic}/"));
         match self {
             Action::Send(partition, ..) => name(partition),
@@ -353,7 +353,7 @@ fn report_out_of_order(
 }
 
 /// All anomaly types, in output order.
-pub const ANOMALIES: [&str; 9] = [
+pub(crate) const ANOMALIES: [&str; 9] = [
     "lost-write",
     "duplicate",
     "inconsistent-offsets",

@@ -8,11 +8,6 @@
 //! transactions are in `recorded`. Not supported: weaker models such as sequential or causal
 //! consistency.
 //!
-//! # Supported API
-//!
-//! Everything in these docs. Items that are hidden from these docs are either names from earlier
-//! releases, which keep working, or internal, and may change in any version.
-//!
 //! # Example
 //!
 //! A read that starts after a write has completed must not return the old value:
@@ -46,10 +41,7 @@ pub use account::{ViolationDetails, explain_violation, explaining_ops};
 pub use datum::Datum;
 pub use exact_json::parse_json;
 pub use history::{Action, Op, Status, Subhistory, prefix};
-pub use judgement::{
-    Decision, Failure, History, HistoryOps, Judgement, Ruling, decide, decide_all,
-    find_linearization,
-};
+pub use judgement::{Decision, Failure, History, HistoryOps, Judgement, Ruling, decide};
 pub use line::parse;
 pub use recorded::error::JudgeError;
 pub use recorded::report::judge_recording;

@@ -260,7 +260,7 @@ fn malformed_lines_give_specific_errors() {
         let line = json!({"id": 1, "model": "register", "init": 1, "ops": [op]});
         parse(&line.to_string()).err().map(String::from).unwrap_or_default()
     };
-    assert_eq!(op("{}"), "".into());
+    assert_eq!(op("{}"), "");
     assert!(op(r#"{"ret": 0}"#).contains("op 1: `ret` (0) must be greater than `call` (0)"));
     assert!(op(r#"{"call": 0.5}"#).contains("expected an integer position"));
     assert!(
@@ -287,13 +287,13 @@ fn malformed_lines_give_specific_errors() {
         future.starts_with("the history has format 2, but this version reads format 1;"),
         "{future}"
     );
-    assert_eq!(parse_error(r#"{"id": 1, "format": 1, "model": "kv", "ops": []}"#), "".into());
+    assert_eq!(parse_error(r#"{"id": 1, "format": 1, "model": "kv", "ops": []}"#), "");
     let one = r#"{"id": 1, "f": "read", "out": 1, "call": 0, "ret": 1, "status": "ok"}"#;
     let two = one.replace("\"f\"", "\"key\": 1, \"f\"");
     let mixed = parse_error(&format!(r#"{{"id": 1, "model": "register", "ops": [{two}, {one}]}}"#));
     assert!(mixed.starts_with("op 2: `key` is missing"), "{mixed}");
     assert!(parse_error(&"[".repeat(100_000)).contains("not JSON"));
-    assert_eq!(parse_error(r#"{"id": 1, "model": "kv", "ops": []}"#), "".into());
+    assert_eq!(parse_error(r#"{"id": 1, "model": "kv", "ops": []}"#), "");
 }
 
 #[test]

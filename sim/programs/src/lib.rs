@@ -24,12 +24,6 @@
 //! Threads switch only at or near syscalls, so most races in a computation are not found. Only Linux on
 //! x86-64 is supported.
 //!
-//! # Supported API
-//!
-//! The node `program` and its settings, and starting a [`Program`] from a workload. Items that are
-//! hidden from these docs are either names from earlier releases, which keep working, or internal,
-//! and may change in any version.
-//!
 //! # Example
 //!
 //! This scenario cuts the power to redis between two fsyncs, and checks for lost writes:

@@ -11,7 +11,7 @@ use util::Time;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Entries between two checkpoints.
-pub const DIGEST_CHECKPOINT_INTERVAL: u64 = 1024;
+pub(crate) const DIGEST_CHECKPOINT_INTERVAL: u64 = 1024;
 
 /// Entries per block of a batched digest. Hashing is several times faster for long inputs.
 const ENTRIES_PER_BLOCK: u64 = 32;

@@ -10,8 +10,9 @@ mod line_chart;
 mod markup;
 mod page;
 
+pub use chart::render_heat_map;
+pub(crate) use chart::render_scatter_plot;
 pub(crate) use chart::with_chart_assets;
-pub use chart::{render_heat_map, render_scatter_plot};
 pub use line_chart::{LineChart, LinePanel};
 pub use markup::{Html, preformatted};
 pub(crate) use markup::{copyable_command, escaped_text, sortable_number, sortable_table};

@@ -1,7 +1,7 @@
 //! Keeps users' text from becoming markup in CommonMark, or in GitHub's extensions of it.
 
 /// Formats text as a one-line code span, with a fence longer than any run of backticks in it.
-pub fn format_code_span(text: &str) -> String {
+pub(crate) fn format_code_span(text: &str) -> String {
     let line = text.replace(char::is_control, " ");
     let fence = "`".repeat(line.split(|c| c != '`').map(str::len).max().unwrap_or(0) + 1);
     let pad = if fence.len() > 1 { " " } else { "" };

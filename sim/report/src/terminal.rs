@@ -142,7 +142,7 @@ impl ColourMode {
     }
 
     /// Dims text, for legends and hints.
-    pub fn dim(self, text: &str) -> String {
+    pub(crate) fn dim(self, text: &str) -> String {
         self.wrap_in_ansi("2", text)
     }
 

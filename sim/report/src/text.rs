@@ -45,7 +45,7 @@ pub fn format_instant(ns: u64) -> String {
 
 /// Formats a metric's value in its unit (`ms`, `bytes` or `1/s`). Other units print the bare
 /// number.
-pub fn format_quantity(value: f64, unit: &str) -> String {
+pub(crate) fn format_quantity(value: f64, unit: &str) -> String {
     match unit {
         "ms" => format!("{value:.3} ms"),
         "bytes" => host::human::format_bytes(value.round() as u64),

@@ -102,7 +102,7 @@ pub fn run_until(
 
 /// Runs scenarios on all cores and returns their outcomes by index. Runs that `stop` cancelled are
 /// omitted. `progress` receives the numbers of finished and failed runs.
-pub fn run_scenarios_parallel(
+pub(crate) fn run_scenarios_parallel(
     session: &Session,
     requests: &[(&Arc<Scenario>, Options)],
     stop: ShouldStopFn<'_>,

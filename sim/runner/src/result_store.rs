@@ -90,13 +90,6 @@ impl ResultFile {
         Ok(())
     }
 
-    /// Atomically replaces the file's contents with `lines`.
-    pub fn replace_lines(&mut self, lines: &LinesBySeed) -> Result<(), Error> {
-        write_atomically_with(&self.path, |out| {
-            lines.values().try_for_each(|line| out.write_all(add_checksum(line).as_bytes()))
-        })
-    }
-
     /// Sorts the file by seed and drops duplicate and corrupt lines, if necessary. Only one line is
     /// in memory at a time.
     pub fn compact(&mut self) -> Result<(), Error> {

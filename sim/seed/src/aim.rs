@@ -23,7 +23,7 @@ use crate::registry::Registry;
 use crate::trigger::TriggerSource;
 
 /// The most faults in an aim.
-pub const AIMED_FAULTS_MAX: usize = 64;
+pub(crate) const AIMED_FAULTS_MAX: usize = 64;
 /// In the origin of an aimed fault, this stands for the index of its entry.
 const AIMED_ORIGIN: u64 = 1_000_000;
 /// The shortest delay between a visit and a fault that does not fire immediately.

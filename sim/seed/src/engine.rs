@@ -82,7 +82,7 @@ pub(crate) enum FaultPlanEntry {
 }
 
 impl FaultPlanEntry {
-    pub fn kind_and_params(&self) -> (&String, &Params) {
+    pub(crate) fn kind_and_params(&self) -> (&String, &Params) {
         match self {
             FaultPlanEntry::Sampled(fault) => (&fault.kind, &fault.params),
             FaultPlanEntry::Replayed(fault, _) => (&fault.kind, &fault.params),
@@ -112,7 +112,7 @@ impl FaultPlanEntry {
         }
     }
 
-    pub fn as_sampled(&self) -> Option<&PlannedFault> {
+    pub(crate) fn as_sampled(&self) -> Option<&PlannedFault> {
         if let FaultPlanEntry::Sampled(fault) = self { Some(fault) } else { None }
     }
 }
@@ -501,7 +501,7 @@ impl Engine {
 
     /// Whether the run has used up the scenario's `limits.polls`, or is cancelled.
     #[inline]
-    pub fn must_end(&self, world: &World) -> bool {
+    pub(crate) fn must_end(&self, world: &World) -> bool {
         world.env.stats.totals().polls > self.config.polls_max || self.config.cancel_flag.is_set()
     }
 
@@ -574,7 +574,7 @@ impl Engine {
 
     /// Called when no task is ready and no event is due. Returns the time of the next event.
     #[inline]
-    pub fn on_idle(&mut self) -> Time {
+    pub(crate) fn on_idle(&mut self) -> Time {
         let mut world = self.run_handle.world();
         let next_event_at = world.env.scheduler.next_event_time();
         if world.env.scheduler.has_only_bookkeeping()
@@ -592,7 +592,7 @@ impl Engine {
     }
 
     /// Called when a madsim task has been spawned, which may be what the other tasks wait for.
-    pub fn forget_suspected_deadlock(&mut self) {
+    pub(crate) fn forget_suspected_deadlock(&mut self) {
         self.report.suspected_deadlock = None;
     }
 

@@ -529,7 +529,7 @@ impl History {
 
     /// Removes and returns all violations. The one that decides the verdict is moved to the front:
     /// the first that makes the run unsafe, or else the earliest unexpected one.
-    pub fn take_violations(&mut self) -> Vec<Violation> {
+    pub(crate) fn take_violations(&mut self) -> Vec<Violation> {
         let mut all = std::mem::take(&mut self.violations);
         let is_expected = |violation: &Violation| {
             self.active_checks.iter().any(|it| it.expected && it.word == violation.check)
@@ -543,7 +543,7 @@ impl History {
     }
 
     /// Returns the cases that checks tolerated because of faults.
-    pub fn excused_cases(&self) -> Vec<Excuse> {
+    pub(crate) fn excused_cases(&self) -> Vec<Excuse> {
         let excuse_of = |active_check: &ActiveCheck| {
             let ExcusedViolations { count, text, .. } =
                 active_check.check.excused().filter(|e| e.count > 0)?;
@@ -553,7 +553,7 @@ impl History {
     }
 
     /// The number of checks that could have failed the run: the `always` and `eventually` ones.
-    pub fn failable_check_count(&self) -> u64 {
+    pub(crate) fn failable_check_count(&self) -> u64 {
         let can_fail = [PropertyKind::Always, PropertyKind::Eventually];
         self.active_checks.iter().filter(|w| can_fail.contains(&w.claim)).count() as u64
     }
@@ -588,7 +588,7 @@ impl History {
     }
 
     /// Finalises the metrics. Later events, such as those of the final fault, do not affect them.
-    pub fn close_measures(&mut self, world: &World) {
+    pub(crate) fn close_measures(&mut self, world: &World) {
         self.is_collecting_metrics = false;
         let view = CheckView { world, host_roles: &self.host_roles };
         self.metrics = self.active_checks.iter().flat_map(|w| w.check.measures(&view)).collect();

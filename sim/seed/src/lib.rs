@@ -9,14 +9,6 @@
 //! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The hardware models
 //! are in `model`; they are pure and property-tested.
 //!
-//! # Supported API
-//!
-//! The traits and the [`registry`] for nodes, workloads, faults and checks, loading a [`scenario`],
-//! [`run`], and its [`outcome`]. The other documented items keep working, but the engine has
-//! private types for new features, so they do not grow. Items that are hidden from these docs are
-//! either names from earlier releases, which keep working, or internal, and may change in any
-//! version.
-//!
 //! # Example
 //!
 //! A seed determines its run, so two runs of a deterministic node have the same digest:

@@ -39,7 +39,8 @@ use crate::Time;
 use crate::branch::Branch;
 pub use crate::mask::{ClientOpId, SkippedOps};
 use crate::registry::Params;
-pub use crate::world::{EACH_OCCURRENCE, FaultRecurrence};
+pub(crate) use crate::world::EACH_OCCURRENCE;
+pub use crate::world::FaultRecurrence;
 
 /// A fault as it actually fired.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,7 +143,7 @@ impl Plan {
 
     /// Whether the plan runs the scenario's full workload, without skipping operations or ending
     /// early.
-    pub fn runs_full_workload(&self) -> bool {
+    pub(crate) fn runs_full_workload(&self) -> bool {
         self.load.is_none() && self.mask == SkippedOps::default()
     }
 }

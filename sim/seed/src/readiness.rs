@@ -49,7 +49,7 @@ impl Readiness {
     }
 
     /// Why the host is unhealthy, if it is.
-    pub fn unhealthy_reason(&self, host: usize) -> Option<&str> {
+    pub(crate) fn unhealthy_reason(&self, host: usize) -> Option<&str> {
         self.unhealthy_hosts.get(&host).filter(|_| !self.is_ready(host)).map(String::as_str)
     }
 

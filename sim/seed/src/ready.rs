@@ -91,23 +91,23 @@ impl RunQueue {
     }
 
     /// Discards one random number, so that the rest of the run is scheduled differently.
-    pub fn perturb_schedule(&mut self) {
+    pub(crate) fn perturb_schedule(&mut self) {
         self.schedule_rng.next_u64();
     }
 
     /// Wakes `executor` when the next task becomes ready.
-    pub fn register_executor_waker(&mut self, executor: &Waker) {
+    pub(crate) fn register_executor_waker(&mut self, executor: &Waker) {
         self.executor_waker = Some(executor.clone());
     }
 
     /// Clears the executor's waker, because the executor is running and needs no notification.
-    pub fn clear_executor_waker(&mut self) {
+    pub(crate) fn clear_executor_waker(&mut self) {
         self.executor_waker = None;
     }
 
     /// Wakes the executor if it has yielded to madsim.
     #[inline]
-    pub fn wake_executor(&mut self) {
+    pub(crate) fn wake_executor(&mut self) {
         if let Some(executor) = self.executor_waker.take() {
             executor.wake();
         }
@@ -122,7 +122,7 @@ impl RunQueue {
     }
 
     /// Registers a new task and queues it.
-    pub fn add_task(&mut self, task: u64) {
+    pub(crate) fn add_task(&mut self, task: u64) {
         assert_eq!(task as usize, self.poll_states.len(), "task ids must be consecutive");
         self.poll_states.push(PollState::Waiting);
         self.wake(task);
@@ -146,7 +146,7 @@ impl RunQueue {
 
     /// Removes a random task from the queue and marks it as running.
     #[inline(always)]
-    pub fn pop_random(&mut self) -> Option<Turn> {
+    pub(crate) fn pop_random(&mut self) -> Option<Turn> {
         if self.ready_tasks.is_empty() {
             return None;
         }

@@ -205,8 +205,7 @@ pub(crate) fn simulator_event_names() -> impl Iterator<Item = &'static str> {
 
 fn parse_settings<S: Settings>(params: &Params) -> ResultOrParamError<S> {
     let mut settings = S::default();
-    // A caller may pass the result of `Scenario::drawn_config`, which includes `vars.NAME`.
-    for (key, text) in params.iter().filter(|(key, _)| !key.contains('.')) {
+    for (key, text) in params {
         settings.set(key, text).map_err(|why| (key.clone(), why))?;
     }
     Ok(settings)

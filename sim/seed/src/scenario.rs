@@ -370,14 +370,6 @@ impl Scenario {
         self.head.computation == ComputationSetting::Charged
     }
 
-    /// Returns the values that this seed picks from `[cluster.draw]` and, under their full keys,
-    /// from `[vars]`.
-    pub fn drawn_config(&self, streams: &RandomStreams) -> Params {
-        let variables = self.drawn_variables(streams).into_iter();
-        let variables = variables.map(|(name, value)| (format!("vars.{name}"), value));
-        self.drawn_node_settings(streams).into_iter().chain(variables).collect()
-    }
-
     /// The values that this seed picks from `[cluster.draw]`.
     pub fn drawn_node_settings(&self, streams: &RandomStreams) -> Params {
         let choices = [&self.choices, &self.common_node_settings.choices];

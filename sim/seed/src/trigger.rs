@@ -13,7 +13,7 @@ use crate::spelling::{unknown_name_error, unknown_name_hint};
 use crate::world::DiskEvent;
 
 /// The event that reports any line of output.
-pub const PRINTED_EVENT: &str = "printed";
+pub(crate) const PRINTED_EVENT: &str = "printed";
 
 /// The kind of occurrence that fires a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]

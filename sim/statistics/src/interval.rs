@@ -19,7 +19,7 @@ use util::statistics::quantile;
 /// about the spread.
 pub const INTERVAL_SEEDS_MIN: usize = 5;
 /// The number of random weightings per confidence interval.
-pub const RESAMPLES: u64 = 1_000;
+pub(crate) const RESAMPLES: u64 = 1_000;
 /// The bounds of a mean that has no confidence interval.
 pub const NO_INTERVAL: [f64; 2] = [f64::NEG_INFINITY, f64::INFINITY];
 /// The assumed limits are this many sample ranges beyond the sample, divided by the square root of

@@ -13,7 +13,7 @@
 
 use util::statistics::quantile;
 
-pub use super::interval::{INTERVAL_SEEDS_MIN, RESAMPLES};
+pub use super::interval::INTERVAL_SEEDS_MIN;
 use super::interval::{NO_INTERVAL, bounded_interval, metric_interval, signed_interval};
 
 /// Summary statistics of a metric over the seeds of a cell, in the metric's unit.

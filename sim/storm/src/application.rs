@@ -163,7 +163,7 @@ impl Application {
 
     /// Handles `--previous`, whose value is `SERVICE=IMAGE` or `IMAGE`. It applies to all services that
     /// have the same image now, unless a later one names them.
-    pub fn set_previous(&mut self, session: &Session, text: &str) -> Result<(), Error> {
+    pub(crate) fn set_previous(&mut self, session: &Session, text: &str) -> Result<(), Error> {
         let services = &self.project.services;
         let named = text.split_once('=');
         let image = named.map_or(text, |(_, image)| image);
@@ -221,7 +221,7 @@ impl Application {
 
     /// The groups that have a previous version, each after those that it depends on. Jobs such as
     /// migrations come as early as they can.
-    pub fn upgraded_groups(&self, reverses_ties: bool) -> Vec<String> {
+    pub(crate) fn upgraded_groups(&self, reverses_ties: bool) -> Vec<String> {
         let mut left: Vec<&Service> = self.project.services.iter().collect();
         if reverses_ties {
             left.reverse();
@@ -238,7 +238,7 @@ impl Application {
     }
 
     /// The groups of the third-party services or, without any, of the servers that others wait for.
-    pub fn dependency_groups(&self) -> Vec<String> {
+    pub(crate) fn dependency_groups(&self) -> Vec<String> {
         let is_dependency = |service: &&Service| {
             let is_awaited = self.conditions_on(service).next().is_some() && !self.is_job(service);
             self.third_party_services.contains(&service.name)
@@ -254,12 +254,12 @@ impl Application {
 
     /// Whether any service keeps files outside its container. Otherwise the file is not meant to
     /// outlast a re-creation.
-    pub fn has_lasting_files(&self) -> bool {
+    pub(crate) fn has_lasting_files(&self) -> bool {
         self.project.services.iter().flat_map(|it| &it.mounts).any(mounts::is_meant_to_last)
     }
 
     /// The groups of the user's own servers that have one replica, a volume, and a disk of their own.
-    pub fn own_groups_with_files(&self) -> Vec<String> {
+    pub(crate) fn own_groups_with_files(&self) -> Vec<String> {
         let has_own_files = |service: &&Service| {
             !self.third_party_services.contains(&service.name)
                 && !self.is_job(service)
@@ -272,14 +272,14 @@ impl Application {
     }
 
     /// The longest that the files allow a service for a stop and a start.
-    pub fn restart_time_max(&self) -> Duration {
+    pub(crate) fn restart_time_max(&self) -> Duration {
         let time = |it: &Service| {
             health::time_to_verdict(it).saturating_add(it.stop_grace_period.unwrap_or_default())
         };
         self.project.services.iter().map(time).max().unwrap_or_default().min(SETTING_DURATION_MAX)
     }
 
-    pub fn has_third_party(&self) -> bool {
+    pub(crate) fn has_third_party(&self) -> bool {
         !self.third_party_services.is_empty()
     }
 
@@ -344,12 +344,12 @@ impl Application {
         self.project.services.iter().map(|service| u64::from(service.replicas)).sum()
     }
 
-    pub fn has_test_template(&self) -> bool {
+    pub(crate) fn has_test_template(&self) -> bool {
         !self.test_services.is_empty()
     }
 
     /// Sets the lengths of the scenario's phases before and after the load.
-    pub fn set_phases(&self, scenario: Table) -> Table {
+    pub(crate) fn set_phases(&self, scenario: Table) -> Table {
         let has_all_checks =
             self.project.services.iter().all(|it| it.healthcheck != Healthcheck::Disabled);
         scenario
@@ -361,7 +361,7 @@ impl Application {
 
     /// The tables below `[cluster]`, and `[compose]`, with their keys. A service that has `client_port`
     /// becomes `n1`, which the built-in clients use.
-    pub fn cluster_tables(
+    pub(crate) fn cluster_tables(
         &self,
         paths: &ProjectPaths,
         crash_model: CrashModel,

@@ -60,7 +60,7 @@ impl Pace {
     }
 
     /// The time that most seeds reach. A fault that fires only once or twice should come before it.
-    pub fn typical_end(&self) -> Duration {
+    pub(crate) fn typical_end(&self) -> Duration {
         let typical = CLIENT_START_DELAY + self.faults.failover * FAILOVERS_PER_TYPICAL_LOAD;
         if self.ends_after_requests { typical } else { self.faults.load.end }
     }
@@ -75,7 +75,7 @@ impl Pace {
     }
 
     /// The keys of `wire_put`. A short load that the user has chosen keeps its number of requests.
-    pub fn built_in_client_keys(&self) -> Vec<(&'static str, Value)> {
+    pub(crate) fn built_in_client_keys(&self) -> Vec<(&'static str, Value)> {
         let stretch = self.faults.failover.div_duration_f64(USUAL_FAILOVER) as u32;
         let slowdown = stretch.min(self.load_length().div_duration_f64(USUAL_LOAD) as u32).max(1);
         let think =
@@ -86,7 +86,7 @@ impl Pace {
     }
 
     /// Lengthens `boot` if the first start would take a large part of the load. No fault then hits it.
-    pub fn await_slow_start(&self, scenario: Table, first_ack: Option<Duration>) -> Table {
+    pub(crate) fn await_slow_start(&self, scenario: Table, first_ack: Option<Duration>) -> Table {
         let tolerated = ((CLIENT_START_DELAY + self.typical_end()) / 2).max(2 * CLIENT_START_DELAY);
         let Some(first_ack) = first_ack.filter(|it| *it > tolerated) else { return scenario };
         let boot = scenario.get("boot").and_then(|text| parse_duration(&text).ok());

@@ -31,12 +31,12 @@ impl ProjectPaths {
     }
 
     /// The value of the key `project`.
-    pub fn project_setting(&self) -> String {
+    pub(crate) fn project_setting(&self) -> String {
         self.directory_setting(&self.project)
     }
 
     /// The value of the key `project` for another directory.
-    pub fn directory_setting(&self, directory: &Path) -> String {
+    pub(crate) fn directory_setting(&self, directory: &Path) -> String {
         let path = path_from(&self.scenario_directory, directory);
         let setting: PathBuf = Path::new("{here}").join(path).components().collect();
         setting.display().to_string()
@@ -73,7 +73,7 @@ impl ProjectPaths {
     }
 
     /// Makes the source of `SOURCE:/DESTINATION` relative to the project, if it is in it.
-    pub fn file_mapping(&self, mapping: &str) -> String {
+    pub(crate) fn file_mapping(&self, mapping: &str) -> String {
         match mapping.rsplit_once(":/").filter(|(source, _)| self.contains(Path::new(source))) {
             Some((source, destination)) => {
                 format!("{}:/{destination}", path_from(&self.project, Path::new(source)).display())

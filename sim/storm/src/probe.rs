@@ -247,7 +247,7 @@ struct Findings {
 }
 
 impl Prober<'_> {
-    pub fn probe_server(&self) -> Result<ProbeReport, Error> {
+    pub(crate) fn probe_server(&self) -> Result<ProbeReport, Error> {
         let mut findings = Findings::default();
         if let Some(plain) = self.find_basic_abilities(&mut findings)?
             && !(self.wanted.bugs && findings.harmful.is_some())
@@ -268,7 +268,7 @@ impl Prober<'_> {
     }
 
     /// `report` is that of the previous version, and chooses the load. Adds what the new one shows.
-    pub fn probe_new_version(&self, report: &mut ProbeReport) -> Result<(), Error> {
+    pub(crate) fn probe_new_version(&self, report: &mut ProbeReport) -> Result<(), Error> {
         for delay_s in DELAYS_S {
             // The new version may start slowly, or only on the data of the previous one.
             let plain = self.run(Probe::plain(delay_s), &mut Findings::default())?;

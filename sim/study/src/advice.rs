@@ -148,13 +148,17 @@ impl StudyTable {
 
     /// Returns an error message for the first constraint whose bound has a different unit than its
     /// column.
-    pub fn constraint_unit_error(&self, study: &Study) -> Option<String> {
+    pub(crate) fn constraint_unit_error(&self, study: &Study) -> Option<String> {
         constraint_unit_error(study, |column| self.units[column])
     }
 
     /// Returns the constraints that a cell violates. A constraint on an unmeasured column is
     /// neither violated nor met.
-    pub fn violated_constraints<'a>(&self, study: &'a Study, cell: usize) -> Vec<&'a Constraint> {
+    pub(crate) fn violated_constraints<'a>(
+        &self,
+        study: &'a Study,
+        cell: usize,
+    ) -> Vec<&'a Constraint> {
         let breaks = |c: &&Constraint| self.cells[cell].mean(c.column).is_some_and(|m| !c.holds(m));
         study.constraints.iter().filter(breaks).collect()
     }
@@ -165,7 +169,8 @@ impl StudyTable {
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.
-    pub fn pareto_front(&self, study: &Study) -> Vec<bool> {
+    #[cfg(test)]
+    pub(crate) fn pareto_front(&self, study: &Study) -> Vec<bool> {
         self.pareto_front_in(study, &AdviceContext::default())
     }
 

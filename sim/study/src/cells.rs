@@ -86,7 +86,7 @@ impl LoadedStudy {
     /// Returns the indices of the inputs that are the same in every cell. The inputs of a study
     /// with `recommend.prevents` are its `by` parameters, which describe the user's system rather
     /// than a setting to choose.
-    pub fn fixed_inputs(&self) -> Vec<usize> {
+    pub(crate) fn fixed_inputs(&self) -> Vec<usize> {
         let rule = self.study.recommend.iter().filter(|_| self.prevented_failure.is_some());
         let is_fixed = |param: &usize| {
             self.cell_params.iter().all(|cell| cell[*param] == self.cell_params[0][*param])
@@ -196,7 +196,7 @@ impl LoadedStudy {
     }
 
     /// A cell's values as `NAME=VALUE`.
-    pub fn param_labels(&self, values: &[String]) -> Vec<String> {
+    pub(crate) fn param_labels(&self, values: &[String]) -> Vec<String> {
         let params = self.study.params.iter().zip(values);
         params.map(|(p, value)| format!("{}={value}", p.name)).collect()
     }

@@ -55,7 +55,7 @@ impl Column {
 
     /// Converts a raw value to the column's unit. Returns `None` for a rate if the `load` duration
     /// is zero.
-    pub fn convert_raw_value(&self, (value, unit): RawMetric, load: Time) -> Option<f64> {
+    pub(crate) fn convert_raw_value(&self, (value, unit): RawMetric, load: Time) -> Option<f64> {
         let number = seed::check::Measure { name: "", value, unit }.number();
         match self.per {
             None => Some(number),
@@ -77,7 +77,7 @@ impl Column {
     }
 
     /// The column's name with spaces instead of underscores, for use in a sentence.
-    pub fn prose_name(&self) -> String {
+    pub(crate) fn prose_name(&self) -> String {
         self.name.replace('_', " ")
     }
 }

@@ -106,7 +106,7 @@ impl Constraint {
 
 impl Study {
     /// Returns the index of the parameter with this name.
-    pub fn param_index(&self, name: &str) -> Option<usize> {
+    pub(crate) fn param_index(&self, name: &str) -> Option<usize> {
         self.params.iter().position(|p| p.name == name)
     }
 

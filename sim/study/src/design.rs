@@ -8,7 +8,7 @@
 //! be split into two studies.
 
 /// The maximum number of cells in a study.
-pub const CELLS_MAX: usize = 4_096;
+pub(crate) const CELLS_MAX: usize = 4_096;
 
 /// A parameter that varies between the cells of a study.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl StudyDesign {
 }
 
 /// Formats a parameter value for use in a sentence: `150ms..300ms` becomes `150-300 ms`.
-pub fn humanise_param_value(value: &str) -> String {
+pub(crate) fn humanise_param_value(value: &str) -> String {
     let split = |text: &str| {
         let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.'));
         let (number, unit) = text.split_at(end.unwrap_or(text.len()));

@@ -56,7 +56,7 @@ pub struct OpenedStudyStore {
 
 impl OpenedStudyStore {
     /// Tells the user of any corrupt lines and runs that may be stale, and returns the store.
-    pub fn report_dropped_runs(self, session: &Session) -> StudyStore {
+    pub(crate) fn report_dropped_runs(self, session: &Session) -> StudyStore {
         if let Some(file) = &self.changed_file {
             session.emit_diagnostic(&format!("{file} has changed; all seeds will run again\n"));
         }
@@ -168,7 +168,7 @@ impl StudyStore {
     }
 
     /// Returns the stored result of a seed in the cell with this input hash.
-    pub fn stored_result(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
+    pub(crate) fn stored_result(&self, cell: &str, seed: u64) -> Option<&StudyRunRow> {
         self.rows.get(&(cell.to_string(), seed))
     }
 
@@ -187,7 +187,7 @@ impl StudyStore {
     }
 
     /// Rewrites the results file, sorted by cell hash and seed.
-    pub fn rewrite_sorted(&mut self) -> Result<(), Error> {
+    pub(crate) fn rewrite_sorted(&mut self) -> Result<(), Error> {
         self.results_file.write_if_changed(&format_checksummed_rows(&self.rows))
     }
 }

@@ -148,7 +148,7 @@ impl StudyResult {
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of the cells without an exclusion.
-    pub fn pareto_front(&self) -> Vec<bool> {
+    pub(crate) fn pareto_front(&self) -> Vec<bool> {
         self.table.pareto_front_in(&self.loaded_study.study, &self.advice_context())
     }
 
@@ -159,7 +159,7 @@ impl StudyResult {
 
     /// Like [`StudyTable::describe_where_bound_holds`], but omits the cells in which a lower bound
     /// leaves open whether `bound` is met.
-    pub fn describe_where_bound_holds(&self, bound: &Constraint) -> String {
+    pub(crate) fn describe_where_bound_holds(&self, bound: &Constraint) -> String {
         let mut table = self.table.clone();
         let mut omitted = 0_usize;
         for (index, cell) in table.cells.iter_mut().enumerate() {

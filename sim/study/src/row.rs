@@ -142,7 +142,7 @@ impl StudyRunRow {
     }
 
     /// Returns the row for a run that killed its worker.
-    pub fn for_dead_worker(cell: &str, seed: u64, class: FailureClass) -> StudyRunRow {
+    pub(crate) fn for_dead_worker(cell: &str, seed: u64, class: FailureClass) -> StudyRunRow {
         StudyRunRow {
             cell: cell.to_string(),
             seed,
@@ -188,7 +188,7 @@ impl StudyRunRow {
     }
 
     /// Whether the run reached its end, so that its measurements cover the whole load.
-    pub fn ran_to_completion(&self) -> bool {
+    pub(crate) fn ran_to_completion(&self) -> bool {
         [exit::OK, exit::LIVENESS, exit::NOT_SHOWN, exit::VACUOUS].contains(&self.exit_code())
     }
 }

@@ -30,7 +30,7 @@ pub struct ParamEffect {
 impl StudyTable {
     /// Returns a sentence that describes which parameter values meet `bound`. Cells without the
     /// metric are ignored.
-    pub fn describe_where_bound_holds(&self, study: &Study, bound: &Constraint) -> String {
+    pub(crate) fn describe_where_bound_holds(&self, study: &Study, bound: &Constraint) -> String {
         let measured = |i: &usize| self.cells[*i].mean(bound.column).is_some();
         let cells: Vec<usize> = (0..self.cells.len()).filter(measured).collect();
         format!(
@@ -100,7 +100,11 @@ impl StudyTable {
     /// Returns the effect on `column` of changing each parameter of a grid, one after another, from
     /// its first value to its last. Returns nothing for a list of cells, which may lack the
     /// intermediate combinations.
-    pub fn cumulative_param_effects(&self, study: &Study, column: usize) -> Vec<ParamEffect> {
+    pub(crate) fn cumulative_param_effects(
+        &self,
+        study: &Study,
+        column: usize,
+    ) -> Vec<ParamEffect> {
         if study.design != StudyDesign::Grid {
             return Vec::new();
         }

@@ -68,7 +68,7 @@ pub fn launch_config(
 }
 
 /// Handles requests until stdin is closed.
-pub fn serve_study_requests(
+pub(crate) fn serve_study_requests(
     session: &Session,
     name: &str,
     arguments: &[String],

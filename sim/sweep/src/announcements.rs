@@ -24,7 +24,7 @@ impl Announcements {
     }
 
     /// Returns the result of a sweep of only this run, if its failure is news.
-    pub fn take_if_new(&mut self, run: &SeedResult) -> Option<SweepResult> {
+    pub(crate) fn take_if_new(&mut self, run: &SeedResult) -> Option<SweepResult> {
         if self.announced.len() >= KINDS_MAX {
             return None;
         }

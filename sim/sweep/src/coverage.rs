@@ -23,7 +23,7 @@ pub type StateFaultPair = (String, String);
 
 /// Returns the pairs that a run reached, each with the time of its first occurrence. The run needs
 /// a short trace.
-pub fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
+pub(crate) fn state_fault_pairs(outcome: &Outcome) -> BTreeMap<StateFaultPair, Time> {
     let mut pairs = BTreeMap::new();
     let is_inapplicable = |kind| outcome.faults.iter().any(|it| it.kind == kind && it.fired == 0);
     for fault in outcome.fired.iter().filter(|fault| !is_inapplicable(fault.kind.as_str())) {

@@ -17,7 +17,7 @@ use runner::result_store::{
 use super::envelope::{SCHEMA_VERSION, SweepManifest};
 
 /// The subdirectory for the copy of a generated scenario.
-pub const SCENARIO_COPY_DIRECTORY: &str = "scenario";
+pub(crate) const SCENARIO_COPY_DIRECTORY: &str = "scenario";
 
 const OTHER_SWEEP: &str = "contains a sweep of another scenario or options; choose another --out, or delete the directory";
 const OTHER_BUILD: &str = "contains results from another build of this program or of the programs \
@@ -40,7 +40,7 @@ pub struct OpenedSweepDirectory {
 }
 
 /// Opens or creates a directory for results under `manifest`.
-pub fn open_sweep_directory(
+pub(crate) fn open_sweep_directory(
     dir: &Path,
     manifest: &SweepManifest,
     on_mismatch: OnResultsMismatch,
@@ -111,7 +111,10 @@ pub fn open_sweep_directory(
 }
 
 /// Locks or creates the directory for a merge, which replaces only the results of the same sweep.
-pub fn lock_merge_directory(dir: &Path, manifest: &SweepManifest) -> Result<FileLock, Error> {
+pub(crate) fn lock_merge_directory(
+    dir: &Path,
+    manifest: &SweepManifest,
+) -> Result<FileLock, Error> {
     fs::create_dir_all(dir).map_err(|e| Error::io(dir, &e))?;
     let lock = lock_directory(dir)?;
     let has_results = fs::metadata(dir.join("results.jsonl")).is_ok_and(|file| file.len() > 0);
@@ -131,7 +134,7 @@ pub fn lock_merge_directory(dir: &Path, manifest: &SweepManifest) -> Result<File
 }
 
 /// Stores the text of the scenario file `path` with the results in `dir`. Returns the copy's path.
-pub fn store_scenario_copy(dir: &Path, path: &Path, text: &str) -> Result<PathBuf, Error> {
+pub(crate) fn store_scenario_copy(dir: &Path, path: &Path, text: &str) -> Result<PathBuf, Error> {
     let directory = dir.join(SCENARIO_COPY_DIRECTORY);
     fs::create_dir_all(&directory).map_err(|e| Error::io(&directory, &e))?;
     let copy = directory.join(path.file_name().unwrap_or_default());
@@ -139,7 +142,7 @@ pub fn store_scenario_copy(dir: &Path, path: &Path, text: &str) -> Result<PathBu
 }
 
 /// Reads the envelope of a directory, without locking it.
-pub fn read_envelope(dir: &Path) -> Result<SweepManifest, Error> {
+pub(crate) fn read_envelope(dir: &Path) -> Result<SweepManifest, Error> {
     let path = dir.join("envelope.json");
     let bytes = read_if_exists(&path)?.unwrap_or_default();
     check_schema_version(dir, &bytes, SCHEMA_VERSION)?;
@@ -152,7 +155,9 @@ pub fn read_envelope(dir: &Path) -> Result<SweepManifest, Error> {
 
 /// Reads a directory without locking it. Returns its envelope, its results and the number of
 /// corrupt lines.
-pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed, usize), Error> {
+pub(crate) fn read_sweep_without_lock(
+    dir: &Path,
+) -> Result<(SweepManifest, LinesBySeed, usize), Error> {
     let manifest = read_envelope(dir)?;
     let (lines, damaged) =
         parse_results_by_seed(&read_if_exists(&dir.join("results.jsonl"))?.unwrap_or_default());
@@ -161,7 +166,7 @@ pub fn read_sweep_without_lock(dir: &Path) -> Result<(SweepManifest, LinesBySeed
 
 /// Parses the stored line of a seed. Its checksum is valid, so a parse error means that another
 /// version wrote it.
-pub fn parse_seed_result(seed: u64, line: &str) -> Result<SeedResult, Error> {
+pub(crate) fn parse_seed_result(seed: u64, line: &str) -> Result<SeedResult, Error> {
     SeedResult::parse(line).map_err(|why| {
         Error::invalid_data(format!(
             "the stored result of seed {seed} cannot be read ({why}); use the version that wrote it"

@@ -134,7 +134,7 @@ impl SweepManifest {
     }
 
     /// Adds the aimed runs of a list of seeds.
-    pub fn with_listed_aims(mut self, aims: &BTreeMap<u64, AimedRun>) -> SweepManifest {
+    pub(crate) fn with_listed_aims(mut self, aims: &BTreeMap<u64, AimedRun>) -> SweepManifest {
         if !aims.is_empty() {
             self.listed = Some(short_hash(format!("{:?} {aims:?}", self.listed).as_bytes()));
         }
@@ -147,13 +147,13 @@ impl SweepManifest {
     }
 
     /// Returns whether both envelopes have the same scenario name and arguments.
-    pub fn same_scenario_and_args(&self, other: &SweepManifest) -> bool {
+    pub(crate) fn same_scenario_and_args(&self, other: &SweepManifest) -> bool {
         self.scenario == other.scenario && self.sweep.arguments == other.sweep.arguments
     }
 
     /// Returns whether the results of both envelopes may be mixed, which requires that only the
     /// command line differs.
-    pub fn same_inputs(&self, other: &SweepManifest) -> bool {
+    pub(crate) fn same_inputs(&self, other: &SweepManifest) -> bool {
         SweepManifest { sweep: other.sweep.clone(), ..self.clone() } == *other
     }
 

@@ -17,11 +17,6 @@ pub fn read_known_failures(path: &Path) -> Result<BTreeSet<FailureKindKey>, Erro
     Ok(KnownFailures::read(path)?.kinds())
 }
 
-/// Serialises kinds without their frequencies, in a format that [`read_known_failures`] parses.
-pub fn format_known_failures<'a>(kinds: impl IntoIterator<Item = &'a FailureKindKey>) -> String {
-    kinds.into_iter().map(runner::json::to_json_line).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use crate::signature::violation_signature;

@@ -33,7 +33,6 @@ pub mod worker;
 mod workers;
 
 pub use config::{FailurePolicy, ResultsDirectory, ResumeMode, SeedListFile, SweepConfig};
-pub use merge::merge_sweeps;
 pub use merge::{Merge, plan_merges};
 pub use other_build::BuildMismatch;
 pub use outcome::{MissingSweepPart, SweepResult};

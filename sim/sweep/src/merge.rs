@@ -39,18 +39,6 @@ use super::spec::{LoadedRunSpec, ScenarioRunSpec};
 use super::state::SweepEvent;
 use crate::workers::WorkerConfig;
 
-/// Merges the sweeps in `dirs` into `out` and summarises them. `observer` receives every seed, in
-/// order.
-pub fn merge_sweeps(
-    session: &Session,
-    dirs: &[PathBuf],
-    out: &Path,
-    policy: &FailurePolicy,
-    observer: &mut dyn FnMut(SweepEvent<'_>),
-) -> Result<SweepResult, Error> {
-    Merge::of_scenario(dirs, out)?.run(session, policy, WorkerConfig::default(), observer)
-}
-
 impl Merge {
     /// Merges the shards of one scenario. `workers` replay its failures for their causes.
     pub fn run(

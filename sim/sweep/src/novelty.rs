@@ -121,7 +121,7 @@ impl Deviation {
 
 impl Samples<'_> {
     /// For each failure of `now`, whether it is unlike the known ones.
-    pub fn find_novel(&self) -> Vec<bool> {
+    pub(crate) fn find_novel(&self) -> Vec<bool> {
         let deviations: Vec<_> = self.now.iter().map(|it| self.deviations_of(it)).collect();
         // A second bug has variants too, so the failures that deviate in other traits count as well.
         let is_significant = |tested: &Deviation| {

@@ -44,12 +44,12 @@ pub(super) struct RepeatedFailures {
 }
 
 impl RepeatedFailures {
-    pub fn on_fresh_start(&mut self, number: u64) {
+    pub(crate) fn on_fresh_start(&mut self, number: u64) {
         self.unfinished.insert(number);
     }
 
     /// Takes the final result of a fresh seed, which an earlier invocation may have stored.
-    pub fn on_fresh_result(&mut self, run: &SeedResult) {
+    pub(crate) fn on_fresh_result(&mut self, run: &SeedResult) {
         self.unfinished.remove(&run.seed);
         let Some(kind) = kind_of(run).filter(|_| run.again == Some(RerunComparison::Same)) else {
             return;
@@ -65,7 +65,7 @@ impl RepeatedFailures {
     }
 
     /// Releases a held failure that can be decided.
-    pub fn next_decision(&mut self) -> Option<Decision> {
+    pub(crate) fn next_decision(&mut self) -> Option<Decision> {
         let is_repeat = |run: &SeedResult| {
             let kind = kind_of(run);
             self.reproduced

@@ -17,19 +17,19 @@ use seed::outcome::{FailureClass, Verdict, Violation};
 const RERUN_ONE_IN: u128 = 20;
 
 /// Returns whether the seed must be run a second time.
-pub fn needs_rerun(run: &SeedResult) -> bool {
+pub(crate) fn needs_rerun(run: &SeedResult) -> bool {
     run.has_run() && (run.verdict == Verdict::Fail || is_sampled_for_rerun(run.seed))
 }
 
 /// Returns whether the seed is run a second time whatever its verdict.
-pub fn is_sampled_for_rerun(seed: u64) -> bool {
+pub(crate) fn is_sampled_for_rerun(seed: u64) -> bool {
     let mut digest = Digest::default();
     digest.add(|b| b.extend_from_slice(format!("again {seed}").as_bytes()));
     u128::from_str_radix(&digest.hex(), 16).is_ok_and(|hash| hash.is_multiple_of(RERUN_ONE_IN))
 }
 
 /// Combines the two runs of a seed into one result, which is flaky if they differ.
-pub fn combine_with_rerun_result(first: SeedResult, second: &SeedResult) -> SeedResult {
+pub(crate) fn combine_with_rerun_result(first: SeedResult, second: &SeedResult) -> SeedResult {
     if second.killed_its_worker() && second.class == Some(FailureClass::Time) {
         // A busy machine can cause a timeout, so it is no evidence of nondeterminism.
         return if first.verdict == Verdict::Fail { first } else { second.clone() };

@@ -13,7 +13,7 @@ use runner::seeds::SeedSet;
 
 /// The number of seeds that a worker runs before it is replaced. It is also the number of seeds
 /// started between the two runs of a seed, if that many remain.
-pub const WORKER_LIFETIME_SEEDS: u32 = 50;
+pub(crate) const WORKER_LIFETIME_SEEDS: u32 = 50;
 
 /// A seed that is waiting for its second run.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,7 +61,7 @@ impl<R> SeedSchedule<R> {
 
     /// Returns the next task for `worker`, which is `None` if it has not been started yet. Returns
     /// `None` if no work is left.
-    pub fn next_task(
+    pub(crate) fn next_task(
         &mut self,
         worker: Option<u64>,
         is_past_deadline: bool,
@@ -84,7 +84,7 @@ impl<R> SeedSchedule<R> {
     }
 
     /// Schedules a second run of `seed`, whose first run was done by `first_worker`.
-    pub fn schedule_rerun(&mut self, seed: u64, first_result: R, first_worker: u64) {
+    pub(crate) fn schedule_rerun(&mut self, seed: u64, first_result: R, first_worker: u64) {
         let due_after_starts = self.first_runs_started + u64::from(WORKER_LIFETIME_SEEDS);
         self.pending_reruns.push_back(PendingRerun {
             seed,

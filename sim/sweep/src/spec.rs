@@ -151,7 +151,7 @@ impl LoadedRunSpec {
     }
 
     /// Runs a request in this process.
-    pub fn run_request(&self, session: &Session, request: &SeedRequest) -> SeedResult {
+    pub(crate) fn run_request(&self, session: &Session, request: &SeedRequest) -> SeedResult {
         let SeedRequest { seed: number, aimed, costs, .. } = request;
         let (scenario, seed) = if self.spec.search || aimed.is_some() {
             AimedRun::prepare(aimed.as_ref(), &self.scenario, *number)

@@ -44,10 +44,6 @@ pub enum SweepEvent<'a> {
 #[derive(Clone, Copy)]
 pub struct Announcement<'a>(pub &'a SweepResult);
 
-// `SweepEvent` was released with these. The result is only read, and its scenario never changes.
-impl std::panic::RefUnwindSafe for Announcement<'_> {}
-impl std::panic::UnwindSafe for Announcement<'_> {}
-
 impl std::fmt::Debug for Announcement<'_> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.tally.listed_failures.fmt(formatter)
@@ -107,12 +103,12 @@ impl SweepState {
         }
     }
 
-    pub fn set_observer(&mut self, observer: SweepObserver) {
+    pub(crate) fn set_observer(&mut self, observer: SweepObserver) {
         self.observer = observer;
     }
 
     /// Whether further results would be dropped.
-    pub fn rejects_results(&self) -> bool {
+    pub(crate) fn rejects_results(&self) -> bool {
         self.is_misconfigured || self.result.has_ended_without_faults || self.is_closed
     }
 
@@ -128,7 +124,7 @@ impl SweepState {
 
     /// Ends the sweep with its first seed, which also fails without faults. The results of other seeds
     /// are dropped, because which of them have finished depends on the workers.
-    pub fn end_without_faults(&mut self, first: &SeedResult) -> Result<(), Error> {
+    pub(crate) fn end_without_faults(&mut self, first: &SeedResult) -> Result<(), Error> {
         if self.rejects_results() {
             return Ok(());
         }
@@ -190,7 +186,7 @@ impl SweepState {
     }
 
     /// The number of further seeds that the verdict needs, although the time budget is spent.
-    pub fn extra_seed_count(&self) -> Result<u64, Error> {
+    pub(crate) fn extra_seed_count(&self) -> Result<u64, Error> {
         let SweepResult { scenario, requested_seeds, tally, .. } = &self.result;
         // A search can stop with gaps, which further runs would fill. Count on a copy, so that the
         // results are still reported in order.
@@ -205,7 +201,7 @@ impl SweepState {
     }
 
     /// Counts the remaining results after the last seed has run, and sorts the results file.
-    pub fn finalize_results(&mut self) -> Result<(), Error> {
+    pub(crate) fn finalize_results(&mut self) -> Result<(), Error> {
         if self.is_closed {
             return Ok(());
         }
@@ -221,13 +217,13 @@ impl SweepState {
     }
 
     /// The totals, if the sweep has run to its end with a valid test.
-    pub fn final_tally(&self) -> Option<Arc<SweepTally>> {
+    pub(crate) fn final_tally(&self) -> Option<Arc<SweepTally>> {
         let is_final = self.is_complete && !self.rejects_results();
         is_final.then(|| self.result.tally.clone())
     }
 
     /// Adds the causes of some failures. Without all that were asked for, the sweep has no verdict.
-    pub fn add_examined(&mut self, runs: &[SeedResult], is_interrupted: bool) {
+    pub(crate) fn add_examined(&mut self, runs: &[SeedResult], is_interrupted: bool) {
         let tally = Arc::make_mut(&mut self.result.tally);
         runs.iter().for_each(|run| tally.add_examined(run));
         self.is_complete &= !is_interrupted;

@@ -49,7 +49,7 @@ pub(super) struct TaskQueue {
 
 impl TaskQueue {
     /// All `seeds` that are not in `done`.
-    pub fn of_seeds(
+    pub(crate) fn of_seeds(
         seeds: SeedSet,
         done: BTreeSet<u64>,
         listed_aims: BTreeMap<u64, AimedRun>,
@@ -64,7 +64,7 @@ impl TaskQueue {
         TaskQueue { schedules, has_new_result: Condvar::new(), listed_aims, deadline: None }
     }
 
-    pub fn of_search(search: SearchSchedule) -> TaskQueue {
+    pub(crate) fn of_search(search: SearchSchedule) -> TaskQueue {
         let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
         let mut schedules = lock_ignoring_poison(&queue.schedules);
         search.stored_fresh_failures().for_each(|run| schedules.failures.on_fresh_result(&run));
@@ -73,14 +73,14 @@ impl TaskQueue {
         queue
     }
 
-    pub fn of_requests(requests: Vec<SeedRequest>) -> TaskQueue {
+    pub(crate) fn of_requests(requests: Vec<SeedRequest>) -> TaskQueue {
         let queue = TaskQueue::of_seeds((0..0).into(), BTreeSet::new(), BTreeMap::new());
         lock_ignoring_poison(&queue.schedules).requests = requests.into();
         queue
     }
 
     /// Lets the next `count` first runs start regardless of the deadline.
-    pub fn guarantee_runs(&self, count: u64) {
+    pub(crate) fn guarantee_runs(&self, count: u64) {
         lock_ignoring_poison(&self.schedules).guaranteed_runs = count;
     }
 
@@ -139,7 +139,7 @@ impl TaskQueue {
 
     /// Takes the result of a first run on `worker`, and may schedule a second. Returns the results that
     /// have become final.
-    pub fn on_first_result(&self, result: SeedResult, worker: u64) -> Vec<SeedResult> {
+    pub(crate) fn on_first_result(&self, result: SeedResult, worker: u64) -> Vec<SeedResult> {
         let mut schedules = lock_ignoring_poison(&self.schedules);
         schedules.search.iter_mut().for_each(|search| search.on_result(&result));
         self.has_new_result.notify_all();
@@ -155,7 +155,7 @@ impl TaskQueue {
     }
 
     /// Takes the combined result of both runs of a seed. Returns the results that have become final.
-    pub fn on_second_result(&self, result: SeedResult) -> Vec<SeedResult> {
+    pub(crate) fn on_second_result(&self, result: SeedResult) -> Vec<SeedResult> {
         let mut schedules = lock_ignoring_poison(&self.schedules);
         self.has_new_result.notify_all();
         schedules.settle(Some(result))

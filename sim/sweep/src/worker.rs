@@ -18,13 +18,13 @@ use super::spec::{LoadedRunSpec, ScenarioRunSpec, SeedRequest};
 pub const WORKER_SUBCOMMAND: &str = "worker";
 
 /// Returns the arguments for a worker that runs seeds of `spec` with the given `memory` limit.
-pub fn worker_arguments(spec: &ScenarioRunSpec, memory: Size) -> Vec<String> {
+pub(crate) fn worker_arguments(spec: &ScenarioRunSpec, memory: Size) -> Vec<String> {
     let fixed = [WORKER_SUBCOMMAND.to_string(), spec.scenario.clone(), memory.0.to_string()];
     fixed.into_iter().chain(spec.to_arguments()).collect()
 }
 
 /// Handles requests until stdin is closed.
-pub fn serve_seed_requests(
+pub(crate) fn serve_seed_requests(
     session: &Session,
     scenario: &str,
     arguments: &[String],

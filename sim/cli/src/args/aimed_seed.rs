@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use sweep::search::AimedRun;
 
 /// Expands the short form in a command line. An invalid one is left for `--seed` to reject.
-pub fn expand_aimed_seed(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+pub(crate) fn expand_aimed_seed(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut expanded: Vec<OsString> = Vec::new();
     let mut is_in_command = false;
     for argument in arguments {

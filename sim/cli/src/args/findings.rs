@@ -42,7 +42,7 @@ pub struct CiReportArgs {
 
 impl CiReportArgs {
     /// Returns the files to read and write.
-    pub fn ci_files(&self) -> CiFiles {
+    pub(crate) fn ci_files(&self) -> CiFiles {
         CiFiles {
             junit: self.junit.clone().map(|path| (path, crate::render::junit::render_junit as _)),
             markdown: self.markdown.clone(),
@@ -67,7 +67,7 @@ impl CiReportArgs {
 
     /// Returns the policy that decides which seeds fail the sweep, using the known failures in
     /// `findings`.
-    pub fn sweep_failure_policy(
+    pub(crate) fn sweep_failure_policy(
         &self,
         findings: &CiReporter,
         tolerance: InconclusiveTolerance,

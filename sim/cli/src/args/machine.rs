@@ -51,7 +51,7 @@ impl From<WorkloadArgs> for ClusterAndWriteLoad {
 }
 
 /// Parses the size of a written value, from 1 byte to 16 MB.
-pub fn parse_value_size(text: &str) -> Result<Size, Invalid> {
+pub(crate) fn parse_value_size(text: &str) -> Result<Size, Invalid> {
     let fits = |size: &Size| (1..=VALUE_BYTES_MAX).contains(&size.0);
     Ok(Some(parse_size(text)?)
         .filter(fits)
@@ -59,7 +59,7 @@ pub fn parse_value_size(text: &str) -> Result<Size, Invalid> {
 }
 
 /// Parses a rate such as `500/s`.
-pub fn parse_rate_arg(text: &str) -> Result<u64, Invalid> {
+pub(crate) fn parse_rate_arg(text: &str) -> Result<u64, Invalid> {
     let number =
         text.trim().strip_suffix("/s").and_then(|n| n.trim().replace('_', "").parse().ok());
     let allowed = number.filter(|n| (1..=100_000).contains(n));
@@ -68,7 +68,7 @@ pub fn parse_rate_arg(text: &str) -> Result<u64, Invalid> {
 }
 
 /// Parses a duration between `LEAST` and `MOST` milliseconds, inclusive.
-pub fn parse_bounded_duration<const LEAST: u64, const MOST: u64>(
+pub(crate) fn parse_bounded_duration<const LEAST: u64, const MOST: u64>(
     text: &str,
 ) -> Result<Duration, Invalid> {
     parse_duration_in_range(text, LEAST, MOST)

@@ -21,7 +21,7 @@ pub struct SearchArgs {
 
 impl SearchArgs {
     /// Whether the flag was given.
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.search.is_some()
     }
 
@@ -54,14 +54,14 @@ impl SearchArgs {
 
 /// The word that follows a bare `--search`. clap takes it for a positional argument, because
 /// `sweep --search store` is valid.
-pub fn word_after_search(arguments: &[OsString]) -> Option<&str> {
+pub(crate) fn word_after_search(arguments: &[OsString]) -> Option<&str> {
     let own = arguments.iter().take_while(|it| *it != "--");
     let word = own.skip_while(|it| *it != "--search").nth(1)?;
     word.to_str().filter(|word| !word.starts_with('-'))
 }
 
 /// The error for `--search FILE`.
-pub fn detached_file_error(file: &str) -> Error {
+pub(crate) fn detached_file_error(file: &str) -> Error {
     let file = util::shell::shell_quote(file);
     Error::usage(format!("unexpected argument; to give --search a file, write --search={file}"))
 }

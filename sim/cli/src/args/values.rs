@@ -10,7 +10,7 @@ use storm::crash::CrashModel;
 use util::{Invalid, invalid};
 
 /// Parses a memory limit of at least 64 MiB. A worker cannot start with less.
-pub fn parse_memory_limit(text: &str) -> Result<Size, Invalid> {
+pub(crate) fn parse_memory_limit(text: &str) -> Result<Size, Invalid> {
     match host::unit::parse_size(text)? {
         Size(bytes) if bytes < 64 << 20 => {
             Err(invalid!("`{text}` is too small; the minimum is 64MiB"))
@@ -20,7 +20,7 @@ pub fn parse_memory_limit(text: &str) -> Result<Size, Invalid> {
 }
 
 /// Parses `NAME=VALUE` or `NAME`.
-pub fn parse_env_var(text: &str) -> Result<String, Invalid> {
+pub(crate) fn parse_env_var(text: &str) -> Result<String, Invalid> {
     let is_valid = match text.split_once('=') {
         Some((name, _)) => !name.is_empty(),
         None => !text.is_empty() && !text.contains(char::is_whitespace),
@@ -31,7 +31,7 @@ pub fn parse_env_var(text: &str) -> Result<String, Invalid> {
 }
 
 /// Parses the name of a crash model, and lists the names in the help.
-pub fn crash_model_parser() -> impl TypedValueParser<Value = CrashModel> {
+pub(crate) fn crash_model_parser() -> impl TypedValueParser<Value = CrashModel> {
     PossibleValuesParser::new(CrashModel::ALL.map(CrashModel::word))
         .try_map(|word| CrashModel::parse(&word, ""))
 }

@@ -36,7 +36,7 @@ pub struct CalibrateArgs {
 }
 
 /// Measures and prints the costs.
-pub fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_calibrate(session: &Session, args: &CalibrateArgs) -> Result<i32, Error> {
     if cfg!(debug_assertions) {
         let text = "`calibrate` needs a release build, such as `cargo run --release -- calibrate`; \
                     this build would measure unoptimised code";

@@ -52,7 +52,7 @@ fn u64_parser() -> clap::builder::RangedU64ValueParser<u64> {
 }
 
 /// Reruns a failing seed, searches for when its failure became inevitable, and prints the result.
-pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Short)?;
     let outcome = run_seed(&scenario, session.registry, &options, Hooks::default())?;
@@ -83,7 +83,7 @@ pub fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Error> {
 }
 
 /// Calls [`explain::cause::find_cause`] and shows a progress line.
-pub fn find_cause_with_progress(
+pub(crate) fn find_cause_with_progress(
     session: &Session,
     scenario: &Arc<Scenario>,
     options: &Options,

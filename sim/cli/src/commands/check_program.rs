@@ -20,7 +20,7 @@ pub struct CheckProgramArgs {
 }
 
 /// Inspects a program. The exit code is 5 if it may make an unsupported syscall.
-pub fn cmd_check_program(args: &CheckProgramArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_check_program(args: &CheckProgramArgs) -> Result<i32, Error> {
     let path = programs::find(&args.program).map_err(Error::usage)?;
     let findings = programs::inspect(&path).map_err(Error::invalid_data)?;
     print_stdout(&match args.format {

@@ -80,7 +80,7 @@ pub enum NetworkLinksArg {
 }
 
 /// Runs the real and the simulated cluster, and prints their metrics side by side.
-pub fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_compare(session: &Session, args: &CompareArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = CompareConfig {
         log_dir: args.dir.clone(),

@@ -93,7 +93,7 @@ fn parse_timeout(text: &str) -> Result<Duration, Invalid> {
 }
 
 /// Runs a crash test and prints its result.
-pub fn cmd_crash(session: &Session, args: &CrashArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_crash(session: &Session, args: &CrashArgs) -> Result<i32, Error> {
     let interrupt = InterruptHandler::install()?;
     interrupt.set_fallback_message("interrupted\n");
     let mut line = None;

@@ -40,7 +40,7 @@ struct DiffSideArgs {
 }
 
 /// Compares two runs and prints where they diverge.
-pub fn cmd_diff(session: &Session, args: &DiffArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_diff(session: &Session, args: &DiffArgs) -> Result<i32, Error> {
     let [a, b] = parse_both_sides(&args.words)?;
     let result = explain::diff::diff_runs(
         session,

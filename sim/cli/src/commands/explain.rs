@@ -16,7 +16,7 @@ pub struct ExplainArgs {
 }
 
 /// Prints every definition of the given name. `root` defines the commands.
-pub fn cmd_explain(
+pub(crate) fn cmd_explain(
     session: &Session,
     root: clap::Command,
     args: &ExplainArgs,

@@ -31,7 +31,7 @@ pub struct IncidentsArgs {
 }
 
 /// Prints the incidents that match the arguments.
-pub fn cmd_incidents(session: &Session, args: &IncidentsArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_incidents(session: &Session, args: &IncidentsArgs) -> Result<i32, Error> {
     let query = IncidentQuery {
         keywords: args.words.clone(),
         user_metrics_file: args.like.clone(),

@@ -154,7 +154,7 @@ impl JudgeArgs {
 }
 
 /// Checks each history file and prints the verdicts.
-pub fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_judge(args: &JudgeArgs) -> Result<i32, Error> {
     if args.watch && args.files.len() > 1 {
         return Err(Error::usage("--watch takes exactly one file"));
     }

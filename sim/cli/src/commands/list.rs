@@ -21,7 +21,7 @@ pub struct ListArgs {
 }
 
 /// Prints all names.
-pub fn cmd_list(session: &Session, args: &ListArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_list(session: &Session, args: &ListArgs) -> Result<i32, Error> {
     let scope = if args.programs { Scope::Programs } else { Scope::All };
     print_stdout(&match args.format {
         OutputFormat::Json => crate::render::list::render_json(session, scope),

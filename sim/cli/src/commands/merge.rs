@@ -41,7 +41,7 @@ pub struct MergeArgs {
 }
 
 /// Merges the directories and prints their summary.
-pub fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_merge(session: &Session, args: &MergeArgs) -> Result<i32, Error> {
     let merges = plan_merges(&args.dirs, &args.out)?;
     let members: Vec<String> = merges.iter().filter_map(|merge| merge.member.clone()).collect();
     let report =

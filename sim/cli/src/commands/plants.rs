@@ -47,7 +47,7 @@ pub struct PlantsArgs {
 }
 
 /// Runs the search and prints its result, even after an interrupt or an error.
-pub fn cmd_plants(session: &Session, args: &PlantsArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_plants(session: &Session, args: &PlantsArgs) -> Result<i32, Error> {
     let config = BugSearchConfig {
         bug_names: args.words.clone(),
         seed_range: args.seeds.clone(),

@@ -67,7 +67,7 @@ pub struct ProbeArgs {
 }
 
 /// Measures the disk and the links, and writes a profile.
-pub fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_probe(session: &Session, args: &ProbeArgs) -> Result<i32, Error> {
     if let Some(address) = &args.listen {
         let echo = EchoServer::listen(address)?;
         print_stderr(&format!("listening for probes on {}; press Ctrl-C to stop\n", echo.address));

@@ -51,7 +51,7 @@ pub struct ReproduceArgs {
 }
 
 /// Runs the scenarios behind the selected rows, and prints each row with its verdict.
-pub fn cmd_reproduce(session: &Session, args: &ReproduceArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_reproduce(session: &Session, args: &ReproduceArgs) -> Result<i32, Error> {
     let config = ReproductionConfig {
         report_or_scenario: args.what.clone(),
         measures_sensitivity: args.sensitivity,

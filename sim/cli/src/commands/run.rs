@@ -113,7 +113,7 @@ pub struct RunArgs {
 }
 
 /// Runs one seed and prints its report.
-pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     let search = plans::search_plan(session, &args.scenario, args.seed, &args.changes)?;
     let changes = search.as_ref().and_then(|it| it.found.clone()).map(RunOverrideArgs);
     let args =
@@ -281,7 +281,7 @@ pub fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
 }
 
 /// Runs a seed and prints its report, as `run` does but with only the metrics that the scenario names.
-pub fn run_and_print(
+pub(crate) fn run_and_print(
     session: &Session,
     name_or_path: &str,
     overrides: &RunOverrides,
@@ -322,7 +322,7 @@ pub fn run_and_print(
 }
 
 /// Runs a seed and returns only the notes of its report.
-pub fn run_and_render_notes(
+pub(crate) fn run_and_render_notes(
     session: &Session,
     name_or_path: &str,
     overrides: &RunOverrides,

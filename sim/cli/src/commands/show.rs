@@ -24,7 +24,7 @@ pub struct ShowArgs {
 }
 
 /// Prints the effective scenario, or the study.
-pub fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_show(session: &Session, args: &ShowArgs) -> Result<i32, Error> {
     if session.library.is_study(&args.scenario) {
         print_stdout(&crate::render::show::render_study_definition(&Study::load(
             &session.library,

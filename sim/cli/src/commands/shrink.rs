@@ -55,7 +55,7 @@ pub struct ShrinkArgs {
 }
 
 /// Shrinks the plan of a failing seed.
-pub fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_shrink(session: &Session, args: &ShrinkArgs) -> Result<i32, Error> {
     let search = super::run::plans::search_plan(session, &args.scenario, args.seed, &args.changes)?;
     let changes = search.and_then(|it| it.found).map(RunOverrideArgs);
     let args =

@@ -50,7 +50,7 @@ fn parse_at_flag(text: &str) -> Result<u64, Invalid> {
 }
 
 /// Runs a seed up to the given time and prints the state of the cluster.
-pub fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_state(session: &Session, args: &StateArgs) -> Result<i32, Error> {
     let scenario = session.load_scenario(&args.scenario, &args.changes.settings)?;
     let options = session.run_options(&scenario, args.seed, &args.changes, Trace::Off)?;
     let seed = options.seed;

@@ -241,7 +241,7 @@ impl StormArgs {
 }
 
 /// Generates a scenario from the arguments, sweeps it and prints the results.
-pub fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Error> {
     let site_memory = args.search.read_memory()?;
     let baseline = args.findings.baseline()?;
     let (scenario_path, ProbeReport { omissions, failure: mut probe_failure, .. }) =

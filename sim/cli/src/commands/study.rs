@@ -93,7 +93,7 @@ pub enum StudyFormat {
 }
 
 /// Runs a study and prints its result.
-pub fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_study(session: &Session, args: &StudyArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     let config = build_study_config(session, args)?;
     if args.update_results {

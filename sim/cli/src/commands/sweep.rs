@@ -110,7 +110,7 @@ fn resolve_target(session: &Session, name: &str) -> Result<(SweepTarget, Vec<Str
 }
 
 /// Sweeps one scenario, or several in sequence.
-pub fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_sweep(session: &Session, args: &SweepArgs) -> Result<i32, Error> {
     let (target, names) = resolve_target(session, &args.scenario)?;
     let report = args
         .runner
@@ -258,7 +258,7 @@ fn prepare_sweeps<'a>(
 
 /// Runs the sweep of one scenario and reports it, even after an interrupt or an error. Returns its
 /// result and exit code, or `None` if it was interrupted.
-pub fn run_and_report(
+pub(crate) fn run_and_report(
     session: &Session,
     sweep: &Sweep<'_>,
     reports: &Arc<Mutex<SweepOutputs>>,
@@ -348,7 +348,7 @@ impl SweepOutputs {
     }
 
     /// Prints the table that closes the sweep of a node, once.
-    pub fn print_swarm_table(&mut self) {
+    pub(crate) fn print_swarm_table(&mut self) {
         if let Some(table) = self.swarm_table.take() {
             print_stdout(&table.render());
         }

@@ -36,7 +36,7 @@ impl Default for TourArgs {
 }
 
 /// Runs the tour's scenarios and their fixes, and prints the results.
-pub fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_tour(session: &Session, args: &TourArgs) -> Result<i32, Error> {
     let tour = runner::tour::TourScenarios::load(session)?;
     let interrupt = InterruptHandler::install()?;
     interrupt.set_fallback_message(INTERRUPTED_MESSAGE);

@@ -100,7 +100,7 @@ pub enum TuneFormat {
 }
 
 /// Searches for settings, and prints the result.
-pub fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_tune(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
     args.report.as_deref().map_or(Ok(()), |path| check_writable(path, "html"))?;
     if args.scenario.is_given() {
         return scenario::tune_and_print(session, args);

@@ -20,7 +20,10 @@ pub struct UpdateResultsArgs {
 }
 
 /// Writes or checks the pages, and prints what changed.
-pub fn cmd_update_results(session: &Session, args: &UpdateResultsArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_update_results(
+    session: &Session,
+    args: &UpdateResultsArgs,
+) -> Result<i32, Error> {
     let config =
         UpdateResultsConfig { selected_names: args.names.clone(), is_check_only: args.check };
     let interrupt = InterruptHandler::install()?;

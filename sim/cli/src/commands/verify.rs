@@ -29,7 +29,7 @@ pub struct VerifyArgs {
 }
 
 /// Verifies every seed and prints a line for each.
-pub fn cmd_verify(session: &Session, args: &VerifyArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_verify(session: &Session, args: &VerifyArgs) -> Result<i32, Error> {
     let name_or_path = &args.scenario;
     let scenario = session.load_scenario(name_or_path, &args.changes.settings)?;
     let program = session.registry.launch_command();

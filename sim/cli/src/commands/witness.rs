@@ -26,7 +26,7 @@ pub struct WitnessArgs {
 }
 
 /// Runs the seed and prints the result for the parent process.
-pub fn cmd_witness(session: &Session, args: &WitnessArgs) -> Result<i32, Error> {
+pub(crate) fn cmd_witness(session: &Session, args: &WitnessArgs) -> Result<i32, Error> {
     let window = args.window.clone().unwrap_or(0..0);
     print_stdout(&explain::verify::run_as_perturbed_child(
         session,

@@ -14,7 +14,7 @@ type SharedObserver = Arc<Mutex<dyn Observer>>;
 
 /// Calls `run` with `observer`, wrapped so that it stops the debugger at `breakpoint` if there is
 /// one.
-pub fn run_with_breakpoint<T>(
+pub(crate) fn run_with_breakpoint<T>(
     breakpoint: Option<&EventBreakpoint>,
     observer: Option<SharedObserver>,
     run: impl FnOnce(Option<SharedObserver>) -> Result<T, Error>,

@@ -9,7 +9,7 @@ use report::table::render_table;
 use serde::Serialize;
 
 /// The findings about the program at `path`, as text.
-pub fn render_findings_text(path: &Path, report: &Report) -> String {
+pub(crate) fn render_findings_text(path: &Path, report: &Report) -> String {
     let shown = path.display();
     let libraries = report.files.len() - 1;
     let mut text = format!(
@@ -48,7 +48,7 @@ struct UnsupportedSyscall<'a> {
 }
 
 /// The findings about the program at `path`, as one line of JSON.
-pub fn render_findings_json(path: &Path, report: &Report) -> String {
+pub(crate) fn render_findings_json(path: &Path, report: &Report) -> String {
     let gaps = report.gaps.iter().map(|gap| UnsupportedSyscall {
         call: gap.call,
         by: gap.by.as_deref(),

@@ -58,7 +58,7 @@ fn render_finding(number: usize, Finding { explanation, check, .. }: &Finding) -
 }
 
 /// Renders the result for a command.
-pub fn render_command_text(test: &CommandTest, result: &CommandResult) -> String {
+pub(crate) fn render_command_text(test: &CommandTest, result: &CommandResult) -> String {
     let title = format!("{}   under {}", test.command.join(" "), test.model.word());
     let mut text = render_header(&title, result.verdict());
     text += &format!(
@@ -105,7 +105,7 @@ fn finding_json(Finding { explanation, check, .. }: &Finding) -> Value {
 }
 
 /// The result for a command as one line of JSON.
-pub fn render_command_json(test: &CommandTest, result: &CommandResult) -> String {
+pub(crate) fn render_command_json(test: &CommandTest, result: &CommandResult) -> String {
     to_json_line(&json!({
         "command": test.command,
         "crash_model": test.model.word(),
@@ -158,7 +158,7 @@ fn scenario_remarks(result: &ScenarioResult) -> Vec<String> {
 }
 
 /// Renders the result for a scenario, without the reports of the failed runs.
-pub fn render_scenario_text(result: &ScenarioResult) -> String {
+pub(crate) fn render_scenario_text(result: &ScenarioResult) -> String {
     let baseline = &result.baseline.1;
     let title =
         format!("{}   seed {}   at every fsync and rename", baseline.scenario, baseline.seed);
@@ -189,7 +189,7 @@ pub fn render_scenario_text(result: &ScenarioResult) -> String {
 }
 
 /// The result for a scenario as one line of JSON. `plans` has a file for each of its failed runs.
-pub fn render_scenario_json(result: &ScenarioResult, plans: &[String]) -> String {
+pub(crate) fn render_scenario_json(result: &ScenarioResult, plans: &[String]) -> String {
     let failure = |((_, outcome), plan): (&&(_, seed::outcome::Outcome), &String)| {
         let violation = outcome.violations.first();
         let group = violation.and_then(|violation| result.failures.get(&violation.check));

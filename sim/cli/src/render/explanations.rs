@@ -23,7 +23,7 @@ const SUGGESTIONS_MAX: usize = 5;
 
 /// Renders every meaning of the name `query`. If the name is unknown, returns an error with
 /// suggestions.
-pub fn render_explanation(
+pub(crate) fn render_explanation(
     session: &Session,
     commands: Vec<Entry>,
     query: &str,

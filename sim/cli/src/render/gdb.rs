@@ -8,7 +8,7 @@ use report::text::format_instant;
 use util::shell::shell_quote;
 
 /// Says that `target` on `host` is stopped, and prints the command that connects gdb to `address`.
-pub fn announce_stop(host: &str, address: SocketAddr, target: &GdbTarget) {
+pub(crate) fn announce_stop(host: &str, address: SocketAddr, target: &GdbTarget) {
     let name = target.executable.file_name().unwrap_or_default().display();
     let time = target.at_ns.map_or(String::new(), |ns| format!(" at {} s", format_instant(ns)));
     let mut text = format!("{host}: {name} (pid {}) {}{time}\n", target.pid, target.reason);
@@ -36,7 +36,7 @@ fn gdb_command(address: SocketAddr, target: &GdbTarget) -> String {
 }
 
 /// Warns if the run has ended without stopping for gdb.
-pub fn warn_if_never_stopped(options: &GdbOptions) {
+pub(crate) fn warn_if_never_stopped(options: &GdbOptions) {
     if options.has_stopped() {
         return;
     }
@@ -53,6 +53,6 @@ pub fn warn_if_never_stopped(options: &GdbOptions) {
 }
 
 /// Warns that the run does not stop for gdb, for the reason `why`.
-pub fn warn_never_stopped(why: &str) {
+pub(crate) fn warn_never_stopped(why: &str) {
     print_stderr(&format!("warning: --gdb never stopped: {why}\n"));
 }

@@ -8,7 +8,7 @@ use report::sweep::suite::{FailureGroup, REASON_CHARS_MAX, ScenarioSweepReport};
 use report::table::truncate_line;
 
 /// Test cases are named by failure kind, not by seed, so that a CI server can track them across builds.
-pub fn render_junit(sweeps: &[ScenarioSweepReport]) -> String {
+pub(crate) fn render_junit(sweeps: &[ScenarioSweepReport]) -> String {
     let mut report = Report::new("wavetank");
     report.add_test_suites(sweeps.iter().map(test_suite));
     report.to_string().expect("a string takes any write")

@@ -14,7 +14,7 @@ use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 /// Starts logging for the rest of the process.
-pub fn init_logging(filter: &str) -> Result<(), Error> {
+pub(crate) fn init_logging(filter: &str) -> Result<(), Error> {
     let filter = EnvFilter::try_new(filter).map_err(|e| {
         Error::usage(format!("invalid filter in --log {filter}: {e}; try `--log debug`"))
     })?;

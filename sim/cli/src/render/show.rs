@@ -12,7 +12,7 @@ use study::Study;
 
 /// Renders every effective value and its origin. With a seed, also renders the configuration and
 /// the plan that the seed samples; the plan's selectors and triggers are not yet resolved.
-pub fn render_scenario_definition(scenario: &Scenario, seed: Option<u64>) -> String {
+pub(crate) fn render_scenario_definition(scenario: &Scenario, seed: Option<u64>) -> String {
     let mut text = format!(
         "{}   {}\n\n",
         ColourMode::for_stdout().bold(&scenario.name),
@@ -38,7 +38,7 @@ pub fn render_scenario_definition(scenario: &Scenario, seed: Option<u64>) -> Str
 }
 
 /// Renders the cells of a study as its file defines them.
-pub fn render_study_definition(study: &Study) -> String {
+pub(crate) fn render_study_definition(study: &Study) -> String {
     let head = ColourMode::for_stdout().bold(&study.name);
     let mut text = format!("{head}   {}\n\n", study.title);
     text.push_str(&format!("  each cell runs {} with these settings\n", study.scenario));

@@ -33,7 +33,7 @@ pub fn render_json(result: &TourResult) -> String {
 }
 
 /// The tour as text.
-pub fn render_tour(session: &Session, result: &TourResult) -> String {
+pub(crate) fn render_tour(session: &Session, result: &TourResult) -> String {
     let seed = result.seed;
     let stops = &result.stops;
     let first = &stops[0].failing_run.scenario;

@@ -41,12 +41,12 @@ impl SeenSites {
         }
     }
 
-    pub fn stem_ids(&self) -> impl Iterator<Item = SiteId> {
+    pub(crate) fn stem_ids(&self) -> impl Iterator<Item = SiteId> {
         self.0.keys().map(|name| SiteId::of(&site_stem(name)))
     }
 
     /// The files of the failing run that this build has not changed, unless as many are new: those are renamed.
-    pub fn missing_files(&self, anchors: &Anchors) -> Vec<String> {
+    pub(crate) fn missing_files(&self, anchors: &Anchors) -> Vec<String> {
         let files = files_of(self.0.values());
         let is_known =
             |it: &&ReachedSite| anchors.known_sites.contains(&SiteId::of(&site_stem(&it.name)));
@@ -210,7 +210,7 @@ impl Subject<'_> {
         Variation { options, placements, required_site }
     }
 
-    pub fn keeps_roles(&self, run: &Outcome) -> bool {
+    pub(crate) fn keeps_roles(&self, run: &Outcome) -> bool {
         keeps_roles(self.scenario, self.plan, self.anchors, run)
     }
 

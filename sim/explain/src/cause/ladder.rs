@@ -92,20 +92,7 @@ pub fn knee(points: &[BranchPoint]) -> Option<(usize, usize)> {
     steepest.or_else(closest)
 }
 
-/// Measures evenly spaced instants across `span`, then repeats between the two rungs of the knee.
-/// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung,
-/// and returns all rungs in time order.
-pub fn measure_failure_rates(
-    failure: &FailureToExplain,
-    span: (Time, Time),
-    size: (u64, u64),
-    stop: &AtomicBool,
-    on_rung: &mut dyn FnMut(&BranchPoint),
-) -> Result<Vec<BranchPoint>, Invalid> {
-    search_for_knee(failure, span, size, stop, on_rung).map(|search| search.measured_instants)
-}
-
-/// The result of [`search_for_knee`].
+/// The result of [`search_until`].
 pub struct KneeSearchResult {
     /// The instants that were measured.
     pub measured_instants: Vec<BranchPoint>,
@@ -113,17 +100,8 @@ pub struct KneeSearchResult {
     pub is_complete: bool,
 }
 
-/// Like [`measure_failure_rates`], but also reports whether the search was stopped early.
-pub fn search_for_knee(
-    failure: &FailureToExplain,
-    span: (Time, Time),
-    size: (u64, u64),
-    stop: &AtomicBool,
-    on_rung: &mut dyn FnMut(&BranchPoint),
-) -> Result<KneeSearchResult, Invalid> {
-    search_until(failure, span, size, &|| stop.load(Ordering::Relaxed), on_rung)
-}
-
+/// Measures evenly spaced instants across `span`, then repeats between the two rungs of the knee.
+/// `size` is the number of rungs per round and the number of rounds. Calls `on_rung` for each rung.
 pub(super) fn search_until(
     failure: &FailureToExplain,
     (from, to): (Time, Time),

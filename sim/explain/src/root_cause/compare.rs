@@ -47,7 +47,11 @@ pub fn difference(one: &FailureCause, other: &FailureCause) -> Option<Difference
 
 /// Whether the bug whose cause was `recorded` on another build may be the one with `cause` in `run`. In
 /// doubt it is, because the alternative disarms a regression test.
-pub fn may_have_become(recorded: &FailureCause, cause: &FailureCause, run: &Outcome) -> bool {
+pub(crate) fn may_have_become(
+    recorded: &FailureCause,
+    cause: &FailureCause,
+    run: &Outcome,
+) -> bool {
     // The search continues after a run that it excuses. Most runs lose the same operation again, and
     // most of those in a window confirm it.
     if recorded.lost.is_some() && cause.lost.is_some() && recorded.lost != cause.lost {

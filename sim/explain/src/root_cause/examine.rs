@@ -266,7 +266,7 @@ impl Examination<'_> {
         Ok(())
     }
 
-    pub fn family_of(&self, fault: &FiredFault) -> FaultFamily {
+    pub(crate) fn family_of(&self, fault: &FiredFault) -> FaultFamily {
         FaultFamily::of(self.replayer.registry.fault_properties(&fault.kind))
     }
 

@@ -24,7 +24,7 @@ const SHIFTS_NS: [Time; 2] = [7_000_000, 31_000_000];
 
 impl Examination<'_> {
     /// A sweep takes no backtraces, so all crashes with one signal are of one kind.
-    pub fn crashing_function(&self) -> Result<Option<String>, RunError> {
+    pub(crate) fn crashing_function(&self) -> Result<Option<String>, RunError> {
         let cause = self.failure.evidence.death.as_ref().map(|death| &death.cause);
         if !matches!(cause, Some(DeathCause::Signal { is_crash: true, .. })) {
             return Ok(None);
@@ -42,7 +42,7 @@ impl Examination<'_> {
 
     /// Finds the first of the operations without whose loss the run passes. If there is no such loss, the
     /// power loss has only changed the timing.
-    pub fn find_dropped_operation(
+    pub(crate) fn find_dropped_operation(
         &self,
         faults: &Faults,
         cause: &mut FailureCause,
@@ -93,7 +93,7 @@ impl Examination<'_> {
     }
 
     /// The file operation just before the last restart, if the failure needs it at that moment.
-    pub fn critical_site(&self, faults: &Faults) -> Result<Option<String>, RunError> {
+    pub(crate) fn critical_site(&self, faults: &Faults) -> Result<Option<String>, RunError> {
         let restarts = |index: &usize| {
             let family = self.family_of(&faults.planned[*index]);
             matches!(family, FaultFamily::Restart | FaultFamily::PowerLoss)

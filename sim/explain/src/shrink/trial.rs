@@ -76,7 +76,7 @@ impl CandidateRunner {
     }
 
     /// Runs the case; `None` unless it fails in the same way before it is cancelled.
-    pub fn reproduce_failure(
+    pub(crate) fn reproduce_failure(
         &self,
         case: &ShrinkCase,
         until: Cancellation<'_>,
@@ -85,12 +85,12 @@ impl CandidateRunner {
     }
 
     /// Whether a plan can skip this operation of a failing case.
-    pub fn is_skippable(&self, op: ClientOpId) -> bool {
+    pub(crate) fn is_skippable(&self, op: ClientOpId) -> bool {
         !self.has_programs || lock_ignoring_poison(&self.observations).skippable_ops.contains(&op)
     }
 
     /// Returns what each client did in a failing case. Runs the case again unless it was observed.
-    pub fn client_activity(&self, failing: &FailingCase) -> Vec<ClientActivity> {
+    pub(crate) fn client_activity(&self, failing: &FailingCase) -> Vec<ClientActivity> {
         let observed = || {
             let observations = lock_ignoring_poison(&self.observations);
             observations.activity_by_digest.get(&failing.digest).cloned()
@@ -153,7 +153,7 @@ impl CandidateRunner {
 
     /// Returns the index and triggering event of each planned fault that has a fixed time but was
     /// originally triggered by an event.
-    pub fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
+    pub(crate) fn infer_event_triggers(&self, case: &ShrinkCase) -> Vec<(usize, Timing)> {
         let Some(run) =
             self.run(case, Trace::Full, RunObservers::default(), Cancellation::default())
         else {

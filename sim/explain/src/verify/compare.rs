@@ -102,7 +102,7 @@ const CONTEXT_ENTRIES: usize = 3;
 
 /// Finds where two sequences of entries diverge. Both must start at the same entry number. Returns
 /// `None` if they are identical.
-pub fn find_divergence(a: &[DigestEntry], b: &[DigestEntry]) -> Option<DivergencePoint> {
+pub(crate) fn find_divergence(a: &[DigestEntry], b: &[DigestEntry]) -> Option<DivergencePoint> {
     let same = a.iter().zip(b).take_while(|(x, y)| x.state == y.state).count();
     if same == a.len() && same == b.len() {
         return None;

@@ -27,7 +27,7 @@ pub(super) struct Sparing {
 
 impl Sparing {
     #[inline]
-    pub fn on_operation(&mut self, operation: &Operation) {
+    pub(crate) fn on_operation(&mut self, operation: &Operation) {
         let Some(user) = operation.spared_user else { return };
         let written = operation.entry_updates().is_empty().then_some(operation.inode);
         self.used.entry(user).or_default().extend(written);

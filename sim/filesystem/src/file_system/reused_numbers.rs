@@ -19,7 +19,7 @@ impl ReusedNumbers {
         self.shown.get(&inode).copied().unwrap_or(inode)
     }
 
-    pub fn on_created(&mut self, inode: InodeNumber) {
+    pub(crate) fn on_created(&mut self, inode: InodeNumber) {
         self.shown.extend(self.free.pop_first().map(|number| (inode, number)));
     }
 

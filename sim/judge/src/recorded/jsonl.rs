@@ -24,7 +24,7 @@ use crate::line::{
 
 /// A parsed JSONL line.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "boxing a variant would break the released API")]
+#[expect(clippy::large_enum_variant, reason = "one line exists at a time")]
 pub enum Line {
     /// A history parsed by `crate::parse`, not yet checked.
     History(History),

@@ -159,7 +159,7 @@ impl Graph {
     }
 
     /// When the latest step before `cause` ended.
-    pub fn last_step_end(&self, cause: Cause) -> Time {
+    pub(crate) fn last_step_end(&self, cause: Cause) -> Time {
         self.get(cause).map_or(0, |node| if node.step().is_some() { node.at } else { node.since })
     }
 
@@ -173,7 +173,7 @@ impl Graph {
     }
 
     /// Adds a wait on `host` from `since` up to `at`. An empty wait adds no node.
-    pub fn push_step(
+    pub(crate) fn push_step(
         &mut self,
         kind: NodeKind,
         host: usize,
@@ -188,7 +188,7 @@ impl Graph {
     }
 
     /// Drops what had ended before `horizon`.
-    pub fn forget_before(&mut self, horizon: Time) {
+    pub(crate) fn forget_before(&mut self, horizon: Time) {
         while self.nodes.pop_front_if(|node| node.at < horizon).is_some() {
             self.first += 1;
         }

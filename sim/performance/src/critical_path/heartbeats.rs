@@ -71,7 +71,7 @@ impl Heartbeats {
         self.has_had_leader || !self.leases.is_empty()
     }
 
-    pub fn oldest_silence(&self) -> Option<Time> {
+    pub(crate) fn oldest_silence(&self) -> Option<Time> {
         self.awaited.iter().map(|awaited| awaited.silence.0).min()
     }
 }

@@ -53,12 +53,12 @@ pub(super) struct Operations {
 
 impl Operations {
     /// The invocation of the oldest open operation that is followed.
-    pub fn oldest_followed(&self) -> Option<Time> {
+    pub(crate) fn oldest_followed(&self) -> Option<Time> {
         let followed = self.open.values().filter(|open| open.invocation != Cause::UNKNOWN);
         followed.map(|open| open.invoked_at).min()
     }
 
-    pub fn forget_open(&mut self) {
+    pub(crate) fn forget_open(&mut self) {
         self.open.clear();
     }
 }

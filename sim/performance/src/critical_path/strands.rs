@@ -108,7 +108,7 @@ impl Strands {
     }
 
     /// Call it only while no strand runs.
-    pub fn forget_ended(&mut self) {
+    pub(crate) fn forget_ended(&mut self) {
         for (_, state) in self.all.extract_if(.., |_, state| !state.is_live) {
             // A task that holds its thread while it is busy would be listed twice.
             let thread = self.threads.get(&(state.host, state.thread));

@@ -116,7 +116,7 @@ impl Gauge {
 
     /// Records a level that lasts only for an instant.
     #[inline]
-    pub fn spike(&mut self, now: Time, value: u64) {
+    pub(crate) fn spike(&mut self, now: Time, value: u64) {
         let before = self.value;
         self.track.at(now, || Max(before)).merge(&Max(value));
     }
@@ -195,7 +195,7 @@ impl Occupancy {
 
     /// Takes one unit from now up to `until`, instead of what was taken.
     #[inline]
-    pub fn hold_until(&mut self, now: Time, until: Time) {
+    pub(crate) fn hold_until(&mut self, now: Time, until: Time) {
         self.change(now, 1, until);
     }
 

@@ -37,7 +37,7 @@ enum AxisKind {
 impl Axis {
     /// Creates an axis for `values`. Its range also covers `interval_ends`, the bounds of their
     /// confidence intervals.
-    pub fn from_values(values: &[f64], interval_ends: &[f64]) -> Axis {
+    pub(crate) fn from_values(values: &[f64], interval_ends: &[f64]) -> Axis {
         let finite = |from: &[f64]| from.iter().copied().filter(|v| v.is_finite()).collect();
         let values: Vec<f64> = finite(values);
         let interval_ends: Vec<f64> = finite(interval_ends);
@@ -72,7 +72,7 @@ impl Axis {
     }
 
     /// Returns the position of `value`, from 0 to 1. Values outside the range are clamped.
-    pub fn position_of(&self, value: f64) -> f64 {
+    pub(crate) fn position_of(&self, value: f64) -> f64 {
         let position = match self.kind {
             AxisKind::Linear(_) => (value - self.min) / (self.max - self.min),
             AxisKind::Log(from) => {

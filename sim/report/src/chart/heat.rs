@@ -268,7 +268,7 @@ impl HeatMap {
     }
 
     /// Returns the RGB colour of a value.
-    pub fn colour_of(&self, value: i64) -> [i64; 3] {
+    pub(crate) fn colour_of(&self, value: i64) -> [i64; 3] {
         gradient_colour(self.colour_level(value))
     }
 

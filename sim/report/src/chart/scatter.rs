@@ -93,12 +93,12 @@ fn render_ascii([x, y]: [&str; 2], points: &[PlotPoint]) -> String {
 }
 
 /// Returns the label of an axis, with a note if the scale is logarithmic.
-pub fn axis_label(name: &str, axis: &Axis) -> String {
+pub(crate) fn axis_label(name: &str, axis: &Axis) -> String {
     if axis.is_log() { format!("{name} (log scale)") } else { name.to_string() }
 }
 
 /// Formats a tick value, rounded to six significant digits to hide floating-point noise.
-pub fn tick_label(value: f64) -> String {
+pub(crate) fn tick_label(value: f64) -> String {
     let exact: f64 = format!("{value:.5e}").parse().unwrap_or(value);
     exact.to_string()
 }

@@ -28,7 +28,7 @@ const MARK_STYLES: [(char, &str, &str); 4] = [
 ];
 
 /// Adds the styles and the script that the charts need to a page.
-pub fn with_chart_assets(page: HtmlPage) -> HtmlPage {
+pub(crate) fn with_chart_assets(page: HtmlPage) -> HtmlPage {
     page.with_style(include_str!("chart.css")).with_script(include_str!("chart.js"))
 }
 
@@ -64,7 +64,7 @@ fn svg_label((x, y): (f64, f64), anchor: &str, content: &str) -> Html {
 }
 
 /// Renders a scatter plot as an SVG figure with a legend.
-pub fn render_scatter_plot(plot: &ScatterPlot) -> Html {
+pub(crate) fn render_scatter_plot(plot: &ScatterPlot) -> Html {
     let x = SvgScale::from_points(&plot.points, |s| s.x_with_ci, PLOT_X_EDGES);
     let y = SvgScale::from_points(&plot.points, |s| s.y_with_ci, PLOT_Y_EDGES);
     let [left, right] = PLOT_X_EDGES;

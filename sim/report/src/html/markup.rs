@@ -21,12 +21,12 @@ impl Html {
     }
 
     /// Creates an element with a CSS class, which may be empty, that contains only `text`.
-    pub fn text_element(tag: &'static str, class: &'static str, text: &str) -> Html {
+    pub(crate) fn text_element(tag: &'static str, class: &'static str, text: &str) -> Html {
         Html::element(tag, class, [escaped_text(text)])
     }
 
     /// Creates an element with attributes and children.
-    pub fn element_with_attributes(
+    pub(crate) fn element_with_attributes(
         tag: &'static str,
         attributes: &[(&'static str, &dyn std::fmt::Display)],
         children: impl IntoIterator<Item = Html>,
@@ -40,7 +40,7 @@ impl Html {
     }
 
     /// Creates an empty `div` for a script to fill.
-    pub fn empty_div(id: &'static str) -> Html {
+    pub(crate) fn empty_div(id: &'static str) -> Html {
         Html(format!("<div id=\"{id}\"></div>"))
     }
 }
@@ -58,7 +58,7 @@ impl FromIterator<Html> for Html {
 }
 
 /// Escapes text for use in HTML.
-pub fn escaped_text(text: &str) -> Html {
+pub(crate) fn escaped_text(text: &str) -> Html {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -74,7 +74,7 @@ pub fn escaped_text(text: &str) -> Html {
 }
 
 /// Creates a number that is displayed as `label` and sorted by `value`.
-pub fn sortable_number(value: f64, label: &str) -> Html {
+pub(crate) fn sortable_number(value: f64, label: &str) -> Html {
     Html(format!("<data value=\"{value}\">{}</data>", escaped_text(label)))
 }
 
@@ -84,12 +84,12 @@ pub fn preformatted(content: &str) -> Html {
 }
 
 /// Creates a shell command with a copy button.
-pub fn copyable_command(command_line: &str) -> Html {
+pub(crate) fn copyable_command(command_line: &str) -> Html {
     Html::text_element("code", "command", command_line)
 }
 
 /// Creates a sortable table.
-pub fn sortable_table<H: AsRef<str>>(
+pub(crate) fn sortable_table<H: AsRef<str>>(
     heads: &[H],
     rows: impl IntoIterator<Item = Vec<Html>>,
 ) -> Html {

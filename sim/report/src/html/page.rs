@@ -45,7 +45,7 @@ impl VerdictSeverity {
 }
 
 /// Serialises `value` as JSON that is safe inside a `script` element.
-pub fn script_safe_json(value: &impl Serialize) -> String {
+pub(crate) fn script_safe_json(value: &impl Serialize) -> String {
     // In JSON, `<` can occur only inside strings, where the escape means the same character.
     runner::json::to_json_string(value).replace('<', "\\u003c")
 }
@@ -70,7 +70,7 @@ impl HtmlPage {
     }
 
     /// Sets the verdict that is shown beside the title.
-    pub fn with_badge(mut self, severity: VerdictSeverity, word: &str) -> HtmlPage {
+    pub(crate) fn with_badge(mut self, severity: VerdictSeverity, word: &str) -> HtmlPage {
         let class = match severity {
             VerdictSeverity::Good => "badge good",
             VerdictSeverity::Warn => "badge warn",
@@ -81,13 +81,13 @@ impl HtmlPage {
     }
 
     /// Appends an introductory line below the title.
-    pub fn with_intro(mut self, line: Html) -> HtmlPage {
+    pub(crate) fn with_intro(mut self, line: Html) -> HtmlPage {
         self.intro.push(Html::element("p", "", [line]));
         self
     }
 
     /// Appends a section. A section without a heading spans the full page width.
-    pub fn with_section(mut self, heading: &str, content: Html) -> HtmlPage {
+    pub(crate) fn with_section(mut self, heading: &str, content: Html) -> HtmlPage {
         let class = if heading.is_empty() { "wide" } else { "" };
         let heading = (!heading.is_empty()).then(|| Html::text_element("h2", "", heading));
         self.body.push(Html::element("section", class, heading.into_iter().chain([content])));
@@ -95,19 +95,19 @@ impl HtmlPage {
     }
 
     /// Embeds `value` as JSON, which scripts read with `sheet.data(name)`.
-    pub fn with_json_data(mut self, name: &'static str, value: &impl Serialize) -> HtmlPage {
+    pub(crate) fn with_json_data(mut self, name: &'static str, value: &impl Serialize) -> HtmlPage {
         self.embedded_data.push((name, script_safe_json(value)));
         self
     }
 
     /// Adds a style sheet.
-    pub fn with_style(mut self, css: &'static str) -> HtmlPage {
+    pub(crate) fn with_style(mut self, css: &'static str) -> HtmlPage {
         self.styles.push(css);
         self
     }
 
     /// Adds a script. It runs as a separate module, and finds the shared helpers in `window.sheet`.
-    pub fn with_script(mut self, js: &'static str) -> HtmlPage {
+    pub(crate) fn with_script(mut self, js: &'static str) -> HtmlPage {
         self.scripts.push(js);
         self
     }

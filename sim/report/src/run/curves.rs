@@ -91,11 +91,11 @@ impl Line {
 
 impl ChartChoice {
     /// Whether the lines say which host holds something, instead of how much there is.
-    pub fn shows_holders(&self) -> bool {
+    pub(crate) fn shows_holders(&self) -> bool {
         matches!(self.quantity, Quantity::Leader | Quantity::Lease)
     }
 
-    pub fn is_latency(&self) -> bool {
+    pub(crate) fn is_latency(&self) -> bool {
         is_latency(self.quantity)
     }
 
@@ -125,7 +125,7 @@ impl ChartChoice {
     }
 
     /// The values of the main line. Empty if the run does not have it.
-    pub fn main_values(&self, run: &RunSeries) -> Vec<Option<f64>> {
+    pub(crate) fn main_values(&self, run: &RunSeries) -> Vec<Option<f64>> {
         let is_main = |line: &Line| self.main_line.as_ref().is_none_or(|it| *it == line.label);
         let mut values = Vec::new();
         for line in self.lines(run).into_iter().filter(is_main) {

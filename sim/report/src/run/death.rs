@@ -9,7 +9,7 @@ use record::death::{Death, DeathCause};
 pub const BUILT_IN_CHECK: &str = "kernel";
 
 /// The word after `FAIL`: the class, or `crash` or `exit` if a node has died without a panic.
-pub fn class_label<'a>(class: &'a str, death: Option<&Death>) -> &'a str {
+pub(crate) fn class_label<'a>(class: &'a str, death: Option<&Death>) -> &'a str {
     match death.map(|death| &death.cause) {
         Some(DeathCause::Signal { .. }) => "crash",
         Some(DeathCause::Exit { .. } | DeathCause::Error) => "exit",

@@ -34,7 +34,7 @@ const MESSAGE_CHARS_MAX: usize = 1_000;
 const OUTPUT_CHARS_MAX: usize = 20_000;
 
 /// Renders the complete HTML document.
-pub fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -> String {
+pub(crate) fn render_html_report(report: &RunReport<'_>, mut recording: RunRecording) -> String {
     let terminal_output = preformatted(&truncate_with_ellipsis(&report.render(), OUTPUT_CHARS_MAX));
     // A violation is found in the lanes, and anything else in the curves.
     let mut diagrams = [Html::empty_div("plots"), Html::empty_div("picture")];

@@ -14,7 +14,7 @@ use seed::plan::FiredFault;
 use crate::text::{format_seconds, format_thousands};
 
 /// Returns one line about the faults that never fired, or `None` if all did.
-pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
+pub(crate) fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
     let ineffective: Vec<_> =
         outcome.idle.iter().filter(|ineffective| ineffective.hosts.is_empty()).collect();
     let count_of =
@@ -46,7 +46,7 @@ pub fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {
 }
 
 /// Summarises why none of a run's faults had an effect.
-pub fn describe_no_effect_reasons(outcome: &Outcome) -> String {
+pub(crate) fn describe_no_effect_reasons(outcome: &Outcome) -> String {
     let mut reasons: Vec<&str> =
         outcome.idle.iter().map(|ineffective| ineffective.text.as_str()).collect();
     reasons.dedup();
@@ -64,7 +64,7 @@ pub fn describe_no_effect_reasons(outcome: &Outcome) -> String {
 }
 
 /// Formats (reason keyword, number of faults) pairs as a list, omitting zero counts.
-pub fn format_reason_counts<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
+pub(crate) fn format_reason_counts<'a>(counts: impl IntoIterator<Item = (&'a str, u64)>) -> String {
     let describe = |(why, count): (&str, u64)| {
         format!("{} {}", format_thousands(count), no_effect_phrase(why))
     };
@@ -86,13 +86,13 @@ fn no_effect_phrase(why: &str) -> &'static str {
 }
 
 /// Returns the time at which all faults were healed, if the trace has it.
-pub fn heal_time(outcome: &Outcome) -> Option<Time> {
+pub(crate) fn heal_time(outcome: &Outcome) -> Option<Time> {
     let heal = outcome.trace.iter().find(|l| l.source == "phase" && l.word == "heal");
     heal.map(|line| line.at)
 }
 
 /// Returns how long a fault was active, if it was healed early because the load phase ended.
-pub fn duration_if_healed_early(outcome: &Outcome, fault: &FiredFault) -> Option<Time> {
+pub(crate) fn duration_if_healed_early(outcome: &Outcome, fault: &FiredFault) -> Option<Time> {
     let healed = heal_time(outcome)?;
     let early = fault.at < healed && fault.at.saturating_add(fault.lasts) > healed;
     (early && fault.has_duration()).then(|| healed - fault.at)

@@ -29,7 +29,7 @@ pub struct RunRecorder {
 
 impl RunRecorder {
     /// Creates a recorder, or returns `None` if no output was requested.
-    pub fn for_outputs(
+    pub(crate) fn for_outputs(
         recording: Option<RunRecording>,
         perfetto: Option<PerfettoWriter>,
         history: Option<JepsenHistory>,

@@ -186,8 +186,8 @@ impl Query<'_> {
 }
 
 /// The names of the lines that stand for a late or corrupted message on the causal chain, and for a lost one.
-pub const CAUSAL_MESSAGE: &str = "causal_message";
-pub const LOST_MESSAGE: &str = "lost_message";
+pub(crate) const CAUSAL_MESSAGE: &str = "causal_message";
+pub(crate) const LOST_MESSAGE: &str = "lost_message";
 
 /// Whether an event such as `power_loss n1` is followed by its effect, which says more.
 fn is_repeated_by_effect(trace: &[RunTraceLine], index: usize) -> bool {
@@ -235,7 +235,7 @@ fn candidates<'a>(past: &'a [RunTraceLine], quoted: &BTreeSet<usize>) -> Vec<Can
 }
 
 /// Whether a line of output reports a problem.
-pub fn looks_like_error(text: &str) -> bool {
+pub(crate) fn looks_like_error(text: &str) -> bool {
     let text = text.to_lowercase();
     [
         "error",

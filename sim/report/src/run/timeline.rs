@@ -38,7 +38,7 @@ const WIDE_COLUMN_NODES_MAX: usize = 9;
 const EVENT_WIDTH_MAX: usize = 44;
 
 /// The indentation of the legend.
-pub const TIMELINE_LEGEND_INDENT: usize = 23;
+pub(crate) const TIMELINE_LEGEND_INDENT: usize = 23;
 const LEGEND_WITH_ROLES: &str =
     ". follower   C candidate   L leader   ~ paused or stalled   # down";
 /// The legend of nodes that report no role.
@@ -55,7 +55,7 @@ pub struct TimelineSelection {
 
 /// Selects up to `max_lines` events for a run whose symptoms are the `metrics`: around the first
 /// re-election or fault, or else from the whole load, because the symptom builds up gradually.
-pub fn select_for_symptoms(
+pub(crate) fn select_for_symptoms(
     trace: &[RunTraceLine],
     metrics: &[&str],
     max_lines: usize,
@@ -122,7 +122,7 @@ fn spread(all: &[usize], count: usize) -> impl Iterator<Item = usize> {
 }
 
 /// Selects up to `max_lines` events around the first fault, or else the first re-election.
-pub fn select_around_fault(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
+pub(crate) fn select_around_fault(trace: &[RunTraceLine], max_lines: usize) -> TimelineSelection {
     let anchor = first_fault_anchor(trace).or_else(|| first_reelection_anchor(trace));
     select_around_anchor(trace, anchor, max_lines)
 }

@@ -13,7 +13,7 @@ const RAREST_PAIRS_MAX: usize = 5;
 
 /// Renders how the number of (state, fault) pairs grew, the roles that each fault hit, and the
 /// rarest pairs.
-pub fn render_coverage(coverage: &StateFaultCoverage, search: &SearchTally) -> String {
+pub(crate) fn render_coverage(coverage: &StateFaultCoverage, search: &SearchTally) -> String {
     if coverage.seed_count == 0 {
         return String::new();
     }

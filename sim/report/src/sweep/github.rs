@@ -5,7 +5,7 @@ use super::suite::{FAILURE_KINDS_MAX, FailureGroup, ScenarioSweepReport};
 use crate::terminal::{ColourMode, escape_controls};
 
 /// Renders one annotation per failure kind: an error, or a notice if the failure is excused.
-pub fn render_github_annotations(suite: &ScenarioSweepReport) -> String {
+pub(crate) fn render_github_annotations(suite: &ScenarioSweepReport) -> String {
     let data = |text: &str| {
         let line = text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A");
         escape_controls(&line, ColourMode::Off).into_owned()

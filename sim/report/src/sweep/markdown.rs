@@ -6,7 +6,7 @@ use crate::markdown::{escape_inline, format_code_span};
 use crate::text::format_thousands;
 
 /// Renders the section for one scenario.
-pub fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
+pub(crate) fn render_scenario_markdown(suite: &ScenarioSweepReport) -> String {
     let failed: usize = suite.failure_groups.iter().map(|f| f.seeds.len()).sum();
     let all = format_thousands(suite.passed_seed_count + failed as u64);
     let name = format_code_span(&suite.name);

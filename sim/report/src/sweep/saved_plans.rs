@@ -7,7 +7,7 @@ use crate::table::{render_table, table_row, wrap_first_line};
 use crate::terminal::ColourMode;
 
 /// Renders the table, or an empty string if no plan was replayed.
-pub fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) -> String {
+pub(crate) fn render_replayed_plans(replayed: &[PlanReplayReport], colour: ColourMode) -> String {
     if replayed.is_empty() {
         return String::new();
     }

@@ -18,7 +18,7 @@ const LISTED_SEEDS_MAX: usize = 10;
 const OTHER_BUILD_WARNING: &str =
     "these results are of another build, and say nothing about this one\n";
 /// The maximum number of failure kinds reported. GitHub limits a step summary to 1 MiB.
-pub const FAILURE_KINDS_MAX: usize = 100;
+pub(crate) const FAILURE_KINDS_MAX: usize = 100;
 /// The maximum length of a failure message, in characters.
 pub const REASON_CHARS_MAX: usize = 300;
 
@@ -80,7 +80,7 @@ impl FailureGroup {
     }
 
     /// Lists the seeds, for example `3 seeds: 4, 9, 61`.
-    pub fn format_seeds(&self) -> String {
+    pub(crate) fn format_seeds(&self) -> String {
         let seeds = &self.first_labels;
         match self.seeds.len() {
             1 if seeds[0] != self.seeds[0].to_string() => seeds[0].clone(),

@@ -131,7 +131,7 @@ impl SweepSummary<'_> {
 
     /// Returns the rerun command for a report that may be read later with another build: it names
     /// the build that recorded the failure.
-    pub fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
+    pub(crate) fn portable_rerun_command(&self, failed: &FailedSeed) -> String {
         let command = self.rerun_command(failed);
         match self.build_origin.as_ref().filter(|_| failed.class != Verdict::Flaky.word()) {
             Some(provenance) => {
@@ -142,7 +142,7 @@ impl SweepSummary<'_> {
     }
 
     /// Returns the command line that applies the subcommand `verb` to the failed run.
-    pub fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
+    pub(crate) fn subcommand_line(&self, verb: &str, failed: &FailedSeed) -> String {
         let branch = failed.branch.as_ref().map_or(String::new(), |b| format!(" --branch {b}"));
         self.command_for_seed(verb, failed.seed) + &branch
     }
@@ -228,7 +228,7 @@ impl SweepSummary<'_> {
     }
 
     /// Lists the reasons, other than failed seeds, why the sweep may fail, one per line.
-    pub fn render_non_seed_failures(&self, colour: ColourMode) -> String {
+    pub(crate) fn render_non_seed_failures(&self, colour: ColourMode) -> String {
         let notes = self.describe_merge_gaps().map(|note| format!("  {note}\n"));
         let unreached = self.tally.unreached_checks(&self.scenario);
         let unreached = unreached.iter().map(|name| format!("  {name} was never reached\n"));

@@ -81,7 +81,7 @@ impl<T: Copy + PartialOrd> TimeToCatch<T> {
     }
 
     /// The value, unless it is censored.
-    pub fn uncensored(self) -> Option<T> {
+    pub(crate) fn uncensored(self) -> Option<T> {
         match self {
             TimeToCatch::Caught(value) => Some(value),
             TimeToCatch::Censored(_) => None,
@@ -89,7 +89,7 @@ impl<T: Copy + PartialOrd> TimeToCatch<T> {
     }
 
     /// Formats the value; a censored one as `> VALUE`.
-    pub fn format_with(self, text: impl Fn(T) -> String) -> String {
+    pub(crate) fn format_with(self, text: impl Fn(T) -> String) -> String {
         match self {
             TimeToCatch::Caught(value) => text(value),
             TimeToCatch::Censored(value) => format!("> {}", text(value)),

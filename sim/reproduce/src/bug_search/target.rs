@@ -105,7 +105,7 @@ impl TargetBug {
     }
 
     /// Runs `seeds` until one fails. Returns `None` if `stop` ended the search.
-    pub fn run_until_caught(
+    pub(crate) fn run_until_caught(
         &self,
         session: &Session,
         range: u64,

@@ -56,7 +56,10 @@ impl UserObservations {
 
     /// Compares the observations with `symptoms`. Fails if a metric's unit differs from its
     /// symptom's.
-    pub fn compare_with_symptoms(&self, symptoms: &[String]) -> Result<SymptomComparison, Invalid> {
+    pub(crate) fn compare_with_symptoms(
+        &self,
+        symptoms: &[String],
+    ) -> Result<SymptomComparison, Invalid> {
         let mut similarity = SymptomComparison::default();
         for text in symptoms {
             let holds = match Compare::split(text) {

@@ -42,7 +42,7 @@ impl IncidentRunPair {
 
     /// Describes each of the incident's symptoms as measured in `outcome`, followed by the verdict
     /// if that run failed.
-    pub fn describe_symptoms(&self, outcome: &Outcome) -> Vec<String> {
+    pub(crate) fn describe_symptoms(&self, outcome: &Outcome) -> Vec<String> {
         let describe = |(_, symptom): &(String, Symptom)| match symptom {
             Symptom::Measured { name, .. } => {
                 format!("{name} {}", outcome.measure(name).map_or("-".to_string(), format_metric))

@@ -232,7 +232,7 @@ impl ProfileFit {
 
     /// Marks the rows used for this fit as fitted. Each previously fitted row takes the old role of
     /// the row that replaces it.
-    pub fn reassign_row_roles(&self, rows: &mut [ScoredRow]) {
+    pub(crate) fn reassign_row_roles(&self, rows: &mut [ScoredRow]) {
         let metric = |row: &ClaimRow| metric_and_midpoint(row).map(|figure| figure.0.to_string());
         let fitted =
             rows.iter().filter(|scored| self.fitted_row_names.contains(&scored.row.name()));

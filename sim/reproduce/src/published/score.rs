@@ -75,7 +75,7 @@ impl ScoredRow {
     }
 
     /// Formats the simulated value and its p5..p95 interval like the published figure.
-    pub fn format_value_and_interval(&self) -> (String, String) {
+    pub(crate) fn format_value_and_interval(&self) -> (String, String) {
         match (&self.simulated, &self.row.simulated) {
             (SimulatedValue::Spread(spread, _), SimulatedQuantity::Measure(_, printed)) => {
                 let show = |value| printed.figure_for_formatting().format_in_same_unit(value);

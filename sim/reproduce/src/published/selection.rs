@@ -125,7 +125,7 @@ impl ClaimSelection<'_> {
     }
 
     /// The scenarios that the rows need, by name.
-    pub fn required_scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
+    pub(crate) fn required_scenarios(&self) -> BTreeMap<String, &Arc<Scenario>> {
         let find = |name: &str| {
             let scenario = self.all_scenarios.iter().find(|s| s.name == name);
             (name.to_string(), scenario.expect("the audit checked that the scenario exists"))
@@ -140,7 +140,7 @@ impl ClaimSelection<'_> {
 
     /// Runs the scenarios and scores the rows. A scenario that is referred to by rows of other
     /// scenarios runs as many seeds as any of them needs. Returns `None` if interrupted.
-    pub fn run_and_score(
+    pub(crate) fn run_and_score(
         &self,
         seeds: &dyn Fn(&Scenario) -> Range<u64>,
         jobs: usize,

@@ -76,7 +76,7 @@ impl<'a> ResultsDir<'a> {
     }
 
     /// Writes a generated file or, if `is_check_only` is set, compares it with the existing one.
-    pub fn write_or_compare(&mut self, file: &str, text: &str) -> Result<(), Error> {
+    pub(crate) fn write_or_compare(&mut self, file: &str, text: &str) -> Result<(), Error> {
         let path = self.path.join(file);
         let before = match fs::read_to_string(&path) {
             Ok(before) => before,
@@ -94,7 +94,7 @@ impl<'a> ResultsDir<'a> {
     }
 
     /// Counts a change and passes it to the observer.
-    pub fn report_file_change(&mut self, change: OutdatedResultFile<'_>) {
+    pub(crate) fn report_file_change(&mut self, change: OutdatedResultFile<'_>) {
         self.outdated_file_count += 1;
         (self.on_change)(change);
     }

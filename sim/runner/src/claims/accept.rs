@@ -67,7 +67,7 @@ impl Spread {
     }
 
     /// Whether the interval is narrow enough to be a prediction: p95 is at most four times p5.
-    pub fn is_narrow(&self) -> bool {
+    pub(crate) fn is_narrow(&self) -> bool {
         self.p95 <= P95_TO_P5_RATIO_MAX * self.p5
     }
 
@@ -142,7 +142,10 @@ impl ClaimAgreement {
 }
 
 /// Compares the range of a published value with the interval that the seeds predict.
-pub fn compare_range_with_spread((low, high): (f64, f64), spread: &Spread) -> ClaimAgreement {
+pub(crate) fn compare_range_with_spread(
+    (low, high): (f64, f64),
+    spread: &Spread,
+) -> ClaimAgreement {
     let overlaps = low <= spread.p95 && spread.p5 <= high;
     match spread.is_narrow() {
         true if overlaps => ClaimAgreement::Inside,

@@ -82,7 +82,7 @@ impl ReportLayout {
     }
 
     /// Returns the names of the rows that have placeholders, in order of appearance.
-    pub fn placeholder_rows(&self) -> Vec<&str> {
+    pub(crate) fn placeholder_rows(&self) -> Vec<&str> {
         let texts = self.tables.iter().flat_map(|t| t.rows.iter().flatten().chain(&t.below));
         let reasons = self.explanations.iter().flat_map(|e| [&e.of, &e.document, &e.holds]);
         texts.chain(reasons).flat_map(|text| placeholder_names(text)).collect()

@@ -45,13 +45,13 @@ pub(super) struct Found {
 
 impl Found {
     /// For code that is compiled into this executable, and may read the files of its project.
-    pub fn add_this_process(&mut self) {
+    pub(crate) fn add_this_process(&mut self) {
         self.named.extend(std::env::current_exe().iter().flat_map(|it| in_file(it)));
         std::env::current_dir().iter().for_each(|directory| self.add_project(directory));
     }
 
     /// For a node or a client with these `settings`.
-    pub fn add_program(&mut self, settings: &Params) {
+    pub(crate) fn add_program(&mut self, settings: &Params) {
         let mut settings = settings.clone();
         if let Some(names) = settings.get_mut("pass_env") {
             let values = names.split_whitespace().filter_map(|name| std::env::var(name).ok());

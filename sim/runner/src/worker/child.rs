@@ -78,7 +78,7 @@ pub fn spawn_request_reader<R: Send + 'static>(
 /// Limits the process's memory and disables core dumps. An allocation beyond the limit ends the
 /// process. Only the soft limits are lowered, so that the original ones can be restored for the
 /// programs under test. Those together get the same limit.
-pub fn set_rlimits(memory: Size) -> Result<(), Error> {
+pub(crate) fn set_rlimits(memory: Size) -> Result<(), Error> {
     let set = |resource, requested: u64| {
         // The sweep may have been started with a lower hard limit.
         let maximum = getrlimit(resource).maximum;

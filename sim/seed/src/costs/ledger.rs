@@ -96,7 +96,7 @@ impl CostLedger {
     }
 
     /// Whether the last cost came from a trace.
-    pub fn is_following(&self) -> bool {
+    pub(crate) fn is_following(&self) -> bool {
         !self.followed.is_empty()
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct CostStore {
 }
 
 impl CostStore {
-    pub fn starting_with(costs: MeasuredCosts) -> CostStore {
+    pub(crate) fn starting_with(costs: MeasuredCosts) -> CostStore {
         let seed = CostsOfSeed { all: costs, by_digest: BTreeMap::new() };
         CostStore { seeds: Mutex::new([seed].into()) }
     }
@@ -46,7 +46,7 @@ impl CostStore {
         self.lock().iter().find(|it| it.all.seed == seed)?.by_digest.get(digest).cloned()
     }
 
-    pub fn add_run(&self, digest: &str, costs: &MeasuredCosts) {
+    pub(crate) fn add_run(&self, digest: &str, costs: &MeasuredCosts) {
         let mut seeds = self.lock();
         let index = seeds.iter().position(|it| it.all.seed == costs.seed);
         let mut seed = index.and_then(|index| seeds.remove(index)).unwrap_or_else(|| CostsOfSeed {

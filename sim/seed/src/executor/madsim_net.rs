@@ -35,18 +35,18 @@ impl MadsimNet {
     /// Whether node code has a socket or is opening one. `bind` and `connect` take a reference to
     /// the network and then sleep, so this is true before they need their node's address.
     #[inline(always)]
-    pub fn has_sockets(&self) -> bool {
+    pub(crate) fn has_sockets(&self) -> bool {
         // The runtime has the other one.
         Arc::strong_count(&self.0) > 2
     }
 
-    pub fn assign_addresses(&self, world: &World) {
+    pub(crate) fn assign_addresses(&self, world: &World) {
         for (host, node) in world.madsim_usage.host_nodes.iter().enumerate() {
             self.0.set_ip(*node, ip_of_host(world, host));
         }
     }
 
-    pub fn close_sockets(&self, node: NodeId) {
+    pub(crate) fn close_sockets(&self, node: NodeId) {
         self.0.reset_node(node);
     }
 

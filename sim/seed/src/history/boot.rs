@@ -16,7 +16,7 @@ pub(crate) struct BootWatch {
 
 impl BootWatch {
     /// Finds out whether a fault misses its line because that is printed too early.
-    pub fn watch_pattern(&mut self, plan_entry: usize, pattern: LinePattern) {
+    pub(crate) fn watch_pattern(&mut self, plan_entry: usize, pattern: LinePattern) {
         self.is_watching = true;
         self.early_patterns.push((plan_entry, pattern, false));
     }
@@ -28,7 +28,7 @@ impl BootWatch {
         }
     }
 
-    pub fn has_matched(&self, plan_entry: usize) -> bool {
+    pub(crate) fn has_matched(&self, plan_entry: usize) -> bool {
         self.early_patterns
             .iter()
             .any(|(entry, _, has_matched)| *entry == plan_entry && *has_matched)

@@ -33,7 +33,7 @@ impl IdleMeter {
     }
 
     #[inline]
-    pub fn on_acknowledgement(&mut self, now: Time) {
+    pub(crate) fn on_acknowledgement(&mut self, now: Time) {
         self.idle_ns += self.idle_until(now);
         self.last_progress_at = now;
     }

@@ -36,7 +36,7 @@ pub struct Swarm {
 
 impl Swarm {
     /// Returns whether this seed disables the fault `kind`.
-    pub fn disables_fault(&self, streams: &RandomStreams, kind: &str) -> bool {
+    pub(crate) fn disables_fault(&self, streams: &RandomStreams, kind: &str) -> bool {
         streams.stream("kind off", xxh3_64(kind.as_bytes()), 0).chance(self.kinds_off.0)
     }
 

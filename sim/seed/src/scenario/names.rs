@@ -221,7 +221,7 @@ impl Names {
     }
 
     /// The settings that each group overrides.
-    pub fn settings_of_groups(&self) -> impl Iterator<Item = &Params> {
+    pub(crate) fn settings_of_groups(&self) -> impl Iterator<Item = &Params> {
         self.groups.values().map(|group| &group.settings)
     }
 
@@ -232,7 +232,7 @@ impl Names {
     }
 
     /// The readiness condition of each host that runs the node.
-    pub fn readiness_conditions(
+    pub(crate) fn readiness_conditions(
         &self,
         node: &Definition<BootFn>,
         config: &Params,

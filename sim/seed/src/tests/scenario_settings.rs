@@ -26,9 +26,8 @@ fn variables_and_groups_are_not_settings_of_the_node() {
     let names = scenario.names.for_programs(&streams);
     assert_eq!(names.groups["pair"], ["n1", "n3"]);
     assert_eq!(names.variables["one"], "x");
-    let drawn = scenario.drawn_config(&streams);
-    assert_eq!(drawn.keys().collect::<Vec<_>>(), ["crash_model", "vars.many"]);
-    assert_eq!(drawn["vars.many"], names.variables["many"]);
+    assert_eq!(scenario.drawn_node_settings(&streams).keys().collect::<Vec<_>>(), ["crash_model"]);
+    assert_eq!(scenario.drawn_variables(&streams)["many"], names.variables["many"]);
 }
 
 #[test]

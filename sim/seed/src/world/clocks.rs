@@ -40,7 +40,7 @@ impl Clocks {
     }
 
     /// The time since 1970 that a correct wall clock shows at `now`.
-    pub fn true_wall_ns(&self, now: Time) -> u64 {
+    pub(crate) fn true_wall_ns(&self, now: Time) -> u64 {
         self.wall_base_ns.saturating_add(now)
     }
 
@@ -126,24 +126,24 @@ impl Clock {
     }
 
     /// The clocks at full resolution. Reading them does not count as a fault's effect.
-    pub fn full_resolution(&self) -> &HostClock {
+    pub(crate) fn full_resolution(&self) -> &HostClock {
         &self.full_resolution
     }
 
     /// How far the monotonic clock has advanced from the start of the run to `reading`.
-    pub fn since_start(&self, reading: Mono) -> u64 {
+    pub(crate) fn since_start(&self, reading: Mono) -> u64 {
         // A coarse clock may round down past its origin.
         reading.0.saturating_sub(self.origin_ns)
     }
 
     /// What the node would read from its monotonic clock. This does not count as a fault's effect.
-    pub fn peek_mono(&self, now: Time) -> Mono {
+    pub(crate) fn peek_mono(&self, now: Time) -> Mono {
         self.round_down(self.full_resolution.mono(now))
     }
 
     /// The monotonic clock as the node reads it.
     #[inline(always)]
-    pub fn read_mono(&self, env: &mut Env) -> Mono {
+    pub(crate) fn read_mono(&self, env: &mut Env) -> Mono {
         let mut mono = self.full_resolution.mono(env.now());
         if self.has_rate_fault() || !self.resolutions_ns.is_empty() {
             mono = self.apply_faults_to_reading(env, mono);
@@ -165,13 +165,13 @@ impl Clock {
     }
 
     /// The monotonic clock as the node reads it, excluding the time that the host was suspended.
-    pub fn read_awake_time(&self, env: &mut Env) -> Mono {
+    pub(crate) fn read_awake_time(&self, env: &mut Env) -> Mono {
         let mono = self.read_mono(env);
         self.mono_to_awake(env.now(), mono)
     }
 
     /// The wall clock as the node reads it.
-    pub fn read_wall(&self, env: &mut Env) -> Wall {
+    pub(crate) fn read_wall(&self, env: &mut Env) -> Wall {
         self.count_rate_fault_effect(env);
         let is_stepped = |_: &usize| self.wall_steps_ns.all().sum::<i64>() != 0;
         env.faults.count_effect(self.wall_steps_ns.latest_plan_entry().filter(is_stepped));
@@ -181,7 +181,7 @@ impl Clock {
 
     /// Returns the virtual time at which the node first reads `mono` or more, if the clock keeps
     /// its current rate.
-    pub fn virtual_time_at(&self, mono: Mono) -> Time {
+    pub(crate) fn virtual_time_at(&self, mono: Mono) -> Time {
         self.full_resolution.true_time(self.round_up(mono))
     }
 
@@ -199,7 +199,7 @@ impl Clock {
     }
 
     /// Submits a request that completes when a clock jumps relative to the one that timers use.
-    pub fn submit_wait_for_jump(&mut self, env: &mut Env) -> Ticket {
+    pub(crate) fn submit_wait_for_jump(&mut self, env: &mut Env) -> Ticket {
         self.jump_waiters.retain(|ticket| env.scheduler.is_pending(*ticket));
         let ticket = env.scheduler.open_request(self.host, WaitReason::ClockJump);
         self.jump_waiters.push(ticket);
@@ -214,7 +214,7 @@ impl Clock {
 
     /// Returns the delivery time of a timer that expires at `at`. Takes no random sample if neither
     /// the profile nor a fault delays timers.
-    pub fn sample_timer_delivery(&mut self, env: &mut Env, mut at: Time) -> Time {
+    pub(crate) fn sample_timer_delivery(&mut self, env: &mut Env, mut at: Time) -> Time {
         let now = env.now();
         let key = env.hosts.rng_key(self.host);
         let lateness = &env.profile.hardware.timer_lateness;
@@ -301,13 +301,13 @@ impl Clock {
 
 /// Clock faults. `plan_entry` is the index of the planned fault.
 impl Clock {
-    pub fn begin_drift(&mut self, env: &mut Env, plan_entry: usize, ppm: i64) {
+    pub(crate) fn begin_drift(&mut self, env: &mut Env, plan_entry: usize, ppm: i64) {
         self.drifts_ppm.put(plan_entry, ppm);
         let sleeps = self.apply_drifts(env);
         env.faults.add_effects(plan_entry, if ppm == 0 { 0 } else { sleeps });
     }
 
-    pub fn end_drift(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn end_drift(&mut self, env: &mut Env, plan_entry: usize) {
         self.drifts_ppm.take(plan_entry);
         self.apply_drifts(env);
     }
@@ -324,7 +324,7 @@ impl Clock {
         self.announce_jump(env);
     }
 
-    pub fn undo_wall_step(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn undo_wall_step(&mut self, env: &mut Env, plan_entry: usize) {
         if let Some(ns) = self.wall_steps_ns.take(plan_entry) {
             self.full_resolution.step_wall(-ns);
             self.announce_jump(env);
@@ -332,7 +332,7 @@ impl Clock {
     }
 
     /// Steps the wall clock by `ns`, or undoes the step if this plan entry has already applied one.
-    pub fn toggle_wall_step(&mut self, env: &mut Env, plan_entry: usize, ns: i64) {
+    pub(crate) fn toggle_wall_step(&mut self, env: &mut Env, plan_entry: usize, ns: i64) {
         if self.wall_steps_ns.has(plan_entry) {
             self.undo_wall_step(env, plan_entry)
         } else {
@@ -340,14 +340,14 @@ impl Clock {
         }
     }
 
-    pub fn begin_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn begin_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
         self.freeze_faults.put(plan_entry, ());
         self.full_resolution.stop(env.now());
         let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
 
-    pub fn end_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn end_clock_stop(&mut self, env: &mut Env, plan_entry: usize) {
         self.freeze_faults.take(plan_entry);
         if self.freeze_faults.is_empty() {
             self.full_resolution.unstop(env.now());
@@ -355,14 +355,14 @@ impl Clock {
         self.reschedule_sleeps(env);
     }
 
-    pub fn suspend_host(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn suspend_host(&mut self, env: &mut Env, plan_entry: usize) {
         self.suspend_faults.put(plan_entry, ());
         self.full_resolution.suspend(env.now());
         let sleeps = self.reschedule_sleeps(env);
         env.faults.add_effects(plan_entry, sleeps);
     }
 
-    pub fn resume_host(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn resume_host(&mut self, env: &mut Env, plan_entry: usize) {
         self.suspend_faults.take(plan_entry);
         if self.suspend_faults.is_empty() {
             self.full_resolution.resume_from_suspend(env.now());
@@ -371,24 +371,24 @@ impl Clock {
         self.reschedule_sleeps(env);
     }
 
-    pub fn coarsen(&mut self, env: &mut Env, plan_entry: usize, resolution_ns: u64) {
+    pub(crate) fn coarsen(&mut self, env: &mut Env, plan_entry: usize, resolution_ns: u64) {
         self.mono_floor = self.round_down(self.full_resolution.mono(env.now()));
         self.resolutions_ns.put(plan_entry, resolution_ns);
         self.reschedule_sleeps(env);
     }
 
-    pub fn uncoarsen(&mut self, env: &mut Env, plan_entry: usize) {
+    pub(crate) fn uncoarsen(&mut self, env: &mut Env, plan_entry: usize) {
         // Another fault's resolution may round down further, although it is finer.
         self.mono_floor = self.round_down(self.full_resolution.mono(env.now()));
         self.resolutions_ns.take(plan_entry);
         self.reschedule_sleeps(env);
     }
 
-    pub fn begin_timer_delay(&mut self, plan_entry: usize, max_ns: u64) {
+    pub(crate) fn begin_timer_delay(&mut self, plan_entry: usize, max_ns: u64) {
         self.max_timer_delays_ns.put(plan_entry, max_ns);
     }
 
-    pub fn end_timer_delay(&mut self, plan_entry: usize) {
+    pub(crate) fn end_timer_delay(&mut self, plan_entry: usize) {
         self.max_timer_delays_ns.take(plan_entry);
     }
 }

@@ -107,13 +107,19 @@ impl Env {
         self.scheduler.now()
     }
 
-    pub fn hosts_of_group(&self, group: &str) -> impl Iterator<Item = usize> {
+    pub(crate) fn hosts_of_group(&self, group: &str) -> impl Iterator<Item = usize> {
         let names = self.scenario_names.groups.get(group).into_iter().flatten();
         names.filter_map(|name| self.hosts.index_of(name))
     }
 
     /// Keeps a host's note, unless a host has already made it.
-    pub fn add_note(&mut self, host: &str, kind: NoteKind, text: &str, refusal: Option<Refusal>) {
+    pub(crate) fn add_note(
+        &mut self,
+        host: &str,
+        kind: NoteKind,
+        text: &str,
+        refusal: Option<Refusal>,
+    ) {
         let same_kind = || self.notes.iter().filter(|note| note.kind == kind);
         if same_kind().count() < NOTES_PER_KIND_MAX && same_kind().all(|note| note.text != text) {
             let at_ns = self.now();
@@ -122,7 +128,7 @@ impl Env {
     }
 
     /// Adds an internal event to the digest.
-    pub fn add_to_digest(&mut self, name: &str, a: u64, b: u64) {
+    pub(crate) fn add_to_digest(&mut self, name: &str, a: u64, b: u64) {
         let now = self.now();
         let is_recorded = self.digest.add(|buffer| {
             buffer.extend_from_slice(name.as_bytes());
@@ -137,7 +143,7 @@ impl Env {
 
     /// Reports an event to the observer, if there is one.
     #[inline]
-    pub fn notify_observer<'a>(&self, make_event: impl FnOnce() -> ObservedActivity<'a>) {
+    pub(crate) fn notify_observer<'a>(&self, make_event: impl FnOnce() -> ObservedActivity<'a>) {
         self.observer.notify(self.now(), make_event);
     }
 
@@ -148,14 +154,14 @@ impl Env {
     }
 
     /// The thread that is running on `host`, if any, and what woke it.
-    pub fn current_actor(&self, host: usize) -> Actor {
+    pub(crate) fn current_actor(&self, host: usize) -> Actor {
         let task = self.scheduler.current_task().map(|id| self.scheduler.task(id));
         let thread = task.filter(|task| task.host() == host).map(|task| task.thread_name());
         Actor { host, thread, cause: current_wake_cause(host).unwrap_or_default() }
     }
 
     /// Requests a graceful shutdown of the node on `host`, on behalf of a planned fault.
-    pub fn request_node_stop(&mut self, host: usize, plan_entry: usize) {
+    pub(crate) fn request_node_stop(&mut self, host: usize, plan_entry: usize) {
         if self.hosts[host].request_stop(&mut self.scheduler, plan_entry) {
             self.event_outbox.push(host, KernelEvent::StopAsked);
         }
@@ -163,7 +169,13 @@ impl Env {
 
     /// Handles the trigger event of `plan_entry` on `host`: schedules the fault `after` ns after
     /// `from`.
-    pub fn trigger_fault(&mut self, plan_entry: usize, host: usize, from: Time, after: Time) {
+    pub(crate) fn trigger_fault(
+        &mut self,
+        plan_entry: usize,
+        host: usize,
+        from: Time,
+        after: Time,
+    ) {
         match self.faults.on_trigger(&self.rng_streams, plan_entry, host, from, after) {
             Ok(Some((at, fire))) => self.scheduler.schedule(at, fire),
             Ok(None) => {}
@@ -172,7 +184,7 @@ impl Env {
     }
 
     /// Reports a visit of a site by a host that [`SiteLog::watches`].
-    pub fn visit_site(&mut self, visit: Visit, write_name: impl FnOnce(&mut String)) {
+    pub(crate) fn visit_site(&mut self, visit: Visit, write_name: impl FnOnce(&mut String)) {
         let now = self.now();
         let guessed_leader = self.leader_guess.as_ref().and_then(|guess| guess.leader());
         for (plan_entry, after) in self.sites.visit(now, visit, guessed_leader, write_name) {
@@ -183,14 +195,14 @@ impl Env {
 
     /// Tells the guess of the leader that `host` has got something to respond to.
     #[inline]
-    pub fn note_input(&mut self, host: usize) {
+    pub(crate) fn note_input(&mut self, host: usize) {
         if let Some(guess) = &mut self.leader_guess {
             guess.on_input(self.scheduler.now(), host);
         }
     }
 
     /// Reports an fsync or a rename on `host` to the triggers that wait for one.
-    pub fn notify_disk_triggers(&mut self, event: DiskEvent, host: usize) {
+    pub(crate) fn notify_disk_triggers(&mut self, event: DiskEvent, host: usize) {
         self.hosts[host].activity.rename_count += u64::from(event == DiskEvent::Renamed);
         let from = self.now() + event.trigger_offset_ns();
         self.faults.disk_triggers.record_event(event, host, from);

@@ -25,12 +25,12 @@ impl ErrorGrace {
     }
 
     /// Whether only the stall of a thread has kept it from ending.
-    pub fn covers_only_by_stall(&self, time: Time) -> bool {
+    pub(crate) fn covers_only_by_stall(&self, time: Time) -> bool {
         self.covers(time) && !self.covers(time + self.stall_ns)
     }
 
     /// Adds a period in which a thread was stalled, which the exit may have been waiting for.
-    pub fn extend_by_stall(&mut self, stall: Range<Time>) {
+    pub(crate) fn extend_by_stall(&mut self, stall: Range<Time>) {
         let before_ns = self.extension_ns;
         self.extend(stall, Time::MAX);
         self.stall_ns += self.extension_ns - before_ns;

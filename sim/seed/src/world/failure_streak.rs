@@ -21,7 +21,7 @@ pub(crate) struct FailureStreak {
 
 impl FailureStreak {
     /// Extends `streak` by a failure, or begins another.
-    pub fn after_failure(
+    pub(crate) fn after_failure(
         streak: Option<FailureStreak>,
         now: Time,
         uptime_ns: Time,
@@ -41,7 +41,7 @@ impl FailureStreak {
     }
 
     /// Returns `None` if the program had recovered, and something else has stopped it.
-    pub fn after_start(self, now: Time) -> Option<FailureStreak> {
+    pub(crate) fn after_start(self, now: Time) -> Option<FailureStreak> {
         self.is_ongoing(now).then_some(FailureStreak { restarted_at: Some(now), ..self })
     }
 

@@ -49,7 +49,7 @@ impl Hosts {
         0..self.node_count
     }
 
-    pub fn client_indices(&self) -> Range<usize> {
+    pub(crate) fn client_indices(&self) -> Range<usize> {
         self.node_count..self.hosts.len()
     }
 
@@ -67,7 +67,7 @@ impl Hosts {
 
     /// The key of a host's random streams. Adding a node or a client does not change the other
     /// hosts' keys.
-    pub fn rng_key(&self, host: usize) -> u64 {
+    pub(crate) fn rng_key(&self, host: usize) -> u64 {
         match host.checked_sub(self.node_count) {
             None => host as u64,
             Some(client) => FIRST_CLIENT_RNG_KEY + client as u64,
@@ -75,7 +75,7 @@ impl Hosts {
     }
 
     /// The key of a link's random streams.
-    pub fn link_rng_key(&self, (from, to): (usize, usize)) -> u64 {
+    pub(crate) fn link_rng_key(&self, (from, to): (usize, usize)) -> u64 {
         self.rng_key(from) << 32 | self.rng_key(to)
     }
 
@@ -93,35 +93,39 @@ impl Hosts {
 
     /// A counter that changes when a host's madsim tasks must be killed: at a node's next boot, or
     /// when the clients are stopped.
-    pub fn task_generation(&self, host: usize) -> u32 {
+    pub(crate) fn task_generation(&self, host: usize) -> u32 {
         let Host { boot_number, client_exit_count, .. } = self.hosts[host];
         if self.is_node(host) { boot_number } else { self.client_generation + client_exit_count }
     }
 
     /// Records that one client's process has exited.
-    pub fn count_client_exit(&mut self, host: usize) {
+    pub(crate) fn count_client_exit(&mut self, host: usize) {
         self.hosts[host].client_exit_count += 1;
         self.needs_madsim_sync = true;
     }
 
     /// Records that the tasks of all clients have been cancelled.
-    pub fn bump_client_generation(&mut self) {
+    pub(crate) fn bump_client_generation(&mut self) {
         self.client_generation += 1;
         self.needs_madsim_sync = true;
     }
 
     /// Makes the executor synchronise madsim's nodes with the state of the hosts.
-    pub fn request_madsim_sync(&mut self) {
+    pub(crate) fn request_madsim_sync(&mut self) {
         self.needs_madsim_sync = true;
     }
 
     /// Returns and clears the flag that [`Hosts::request_madsim_sync`] sets.
-    pub fn take_needs_madsim_sync(&mut self) -> bool {
+    pub(crate) fn take_needs_madsim_sync(&mut self) -> bool {
         std::mem::take(&mut self.needs_madsim_sync)
     }
 
     /// Submits a request that completes when the node receives a stop request.
-    pub fn submit_stop_signal_wait(&mut self, scheduler: &mut Scheduler, host: usize) -> Ticket {
+    pub(crate) fn submit_stop_signal_wait(
+        &mut self,
+        scheduler: &mut Scheduler,
+        host: usize,
+    ) -> Ticket {
         let state = &mut self.hosts[host];
         if state.stop_requested_by.is_some() {
             return scheduler.open_completed_request(host, Ok(OpOutput::Unit));
@@ -190,19 +194,19 @@ impl Host {
     }
 
     /// Whether the process exists, even if it is stopped.
-    pub fn has_process(&self) -> bool {
+    pub(crate) fn has_process(&self) -> bool {
         self.has_process
     }
 
     /// Whether the process exists and belongs to `boot`.
     #[inline]
-    pub fn is_alive_in_boot(&self, boot: u32) -> bool {
+    pub(crate) fn is_alive_in_boot(&self, boot: u32) -> bool {
         self.has_process && self.boot_number == boot
     }
 
     /// Whether the host has power. If so, its kernel responds to packets even when the process is
     /// dead.
-    pub fn is_powered(&self) -> bool {
+    pub(crate) fn is_powered(&self) -> bool {
         self.powered
     }
 
@@ -215,12 +219,12 @@ impl Host {
         self.stop_requested_by.is_some()
     }
 
-    pub fn is_in_gc_pause(&self) -> bool {
+    pub(crate) fn is_in_gc_pause(&self) -> bool {
         self.in_gc_pause
     }
 
     /// Whether no task of the process runs, because of a pause or a garbage collection.
-    pub fn is_paused_or_in_gc(&self) -> bool {
+    pub(crate) fn is_paused_or_in_gc(&self) -> bool {
         self.is_paused() || self.in_gc_pause
     }
 
@@ -228,28 +232,28 @@ impl Host {
         self.refused_to_serve
     }
 
-    pub fn is_kept_down(&self) -> bool {
+    pub(crate) fn is_kept_down(&self) -> bool {
         !self.kept_down_by.is_empty()
     }
 
     /// Prevents any process from starting until [`Host::allow_start`] is called for `plan_entry`.
-    pub fn keep_down(&mut self, plan_entry: usize) {
+    pub(crate) fn keep_down(&mut self, plan_entry: usize) {
         self.kept_down_by.put(plan_entry, ());
     }
 
     /// Undoes one [`Host::keep_down`] of `plan_entry`. Returns whether that removed the last fault
     /// that kept the host down.
-    pub fn allow_start(&mut self, plan_entry: usize) -> bool {
+    pub(crate) fn allow_start(&mut self, plan_entry: usize) -> bool {
         self.kept_down_by.take(plan_entry).is_some() && self.kept_down_by.is_empty()
     }
 
     /// Counts one more fault that pauses the process.
-    pub fn add_pause_fault(&mut self) {
+    pub(crate) fn add_pause_fault(&mut self) {
         self.pause_fault_count += 1;
     }
 
     /// Undoes one [`Host::add_pause_fault`]. Returns whether none is left.
-    pub fn remove_pause_fault(&mut self) -> bool {
+    pub(crate) fn remove_pause_fault(&mut self) -> bool {
         self.pause_fault_count = self.pause_fault_count.saturating_sub(1);
         self.pause_fault_count == 0
     }
@@ -271,12 +275,12 @@ impl Host {
         }
     }
 
-    pub fn take_retained_state(&mut self) -> Option<RetainedState> {
+    pub(crate) fn take_retained_state(&mut self) -> Option<RetainedState> {
         self.retained_state.take()
     }
 
     /// Records that a fault makes a task of this boot panic.
-    pub fn note_injected_panic(&mut self) {
+    pub(crate) fn note_injected_panic(&mut self) {
         self.panic_injected = true;
     }
 

@@ -88,14 +88,14 @@ impl LeaderGuess {
     }
 
     /// Reports anything that `host` may respond to, such as a finished fsync or the end of a pause.
-    pub fn on_input(&mut self, now: Time, host: usize) {
+    pub(crate) fn on_input(&mut self, now: Time, host: usize) {
         if let Some(node) = self.nodes.get_mut(host) {
             node.last_input_at = now;
         }
     }
 
     /// A new process awaits no answers.
-    pub fn on_process_start(&mut self, now: Time, host: usize) {
+    pub(crate) fn on_process_start(&mut self, now: Time, host: usize) {
         if let Some(node) = self.nodes.get_mut(host) {
             *node = NodeTraffic { last_input_at: now, ..NodeTraffic::default() };
         }

@@ -77,25 +77,25 @@ impl MadsimUsage {
     }
 
     /// The time of the first use of `madsim::fs`, if it works in this attempt.
-    pub fn fs_enabled_at(&self) -> Option<Time> {
+    pub(crate) fn fs_enabled_at(&self) -> Option<Time> {
         match self.fs {
             MadsimFsState::Enabled { first_use_at } => Some(first_use_at),
             _ => None,
         }
     }
 
-    pub fn record_unmapped_fault(&mut self, plan_entry: usize, api: MadsimApi) {
+    pub(crate) fn record_unmapped_fault(&mut self, plan_entry: usize, api: MadsimApi) {
         self.unmapped_faults.insert((plan_entry, api));
     }
 
     /// The plan entries that could not reach an API that is in use, each with that API.
-    pub fn missed_faults(&self, now: Time) -> impl Iterator<Item = (usize, MadsimApi)> {
+    pub(crate) fn missed_faults(&self, now: Time) -> impl Iterator<Item = (usize, MadsimApi)> {
         let unmapped = self.unmapped_faults.iter().copied();
         let missed_clocks = self.missed_clock_faults().map(|entry| (entry, MadsimApi::Time));
         missed_clocks.chain(unmapped.filter(move |(_, api)| self.is_used(*api, now)))
     }
 
-    pub fn clock_mut(&mut self, host: usize) -> &mut ClockUsage {
+    pub(crate) fn clock_mut(&mut self, host: usize) -> &mut ClockUsage {
         if self.clocks.len() <= host {
             self.clocks.resize(host + 1, ClockUsage::default());
         }
@@ -106,7 +106,7 @@ impl MadsimUsage {
         self.clocks.get(host).is_some_and(|clock| clock.follows_madsim)
     }
 
-    pub fn record_clock_fault(&mut self, plan_entry: usize, host: usize) {
+    pub(crate) fn record_clock_fault(&mut self, plan_entry: usize, host: usize) {
         self.clock_faults.insert((plan_entry, host));
     }
 
@@ -115,7 +115,7 @@ impl MadsimUsage {
         missed.map(|(plan_entry, _)| *plan_entry)
     }
 
-    pub fn has_missed_scripted_fault(&self) -> bool {
+    pub(crate) fn has_missed_scripted_fault(&self) -> bool {
         self.missed_clock_faults().any(|plan_entry| self.scripted_faults.contains(&plan_entry))
     }
 }

@@ -60,7 +60,7 @@ impl Memory {
         &self.by_host[host].heap
     }
 
-    pub fn is_declared(&self, host: usize) -> bool {
+    pub(crate) fn is_declared(&self, host: usize) -> bool {
         self.by_host[host].is_declared
     }
 
@@ -100,7 +100,7 @@ impl Memory {
     }
 
     /// Submits a full collection that the node has requested.
-    pub fn submit_full_gc(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
+    pub(crate) fn submit_full_gc(&mut self, env: &mut Env, cpus: &mut Cpus, host: usize) -> Ticket {
         self.by_host[host].is_declared = true;
         let heap = &mut self.by_host[host].heap;
         heap.collect();

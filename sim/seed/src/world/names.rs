@@ -135,7 +135,7 @@ impl HostNames {
     }
 
     /// The id of the old container no longer resolves.
-    pub fn replace_container_id(
+    pub(crate) fn replace_container_id(
         &mut self,
         host: usize,
         old: Option<ContainerId>,
@@ -148,7 +148,7 @@ impl HostNames {
     }
 
     /// A static address stays.
-    pub fn change_address(&mut self, env: &Env, host: usize) {
+    pub(crate) fn change_address(&mut self, env: &Env, host: usize) {
         *self.address_change_counts.entry(host).or_default() += 1;
         self.skip_static_addresses(env, host);
     }
@@ -167,16 +167,16 @@ impl HostNames {
         }
     }
 
-    pub fn begin_fault(&mut self, host: usize, plan_entry: usize, fault: DnsFault) {
+    pub(crate) fn begin_fault(&mut self, host: usize, plan_entry: usize, fault: DnsFault) {
         self.dns_faults.insert((host, plan_entry), fault);
     }
 
-    pub fn end_fault(&mut self, host: usize, plan_entry: usize) {
+    pub(crate) fn end_fault(&mut self, host: usize, plan_entry: usize) {
         self.dns_faults.remove(&(host, plan_entry));
     }
 
     /// Of several faults, the most severe applies.
-    pub fn apply_fault(&self, env: &mut Env, host: usize) -> Option<DnsFault> {
+    pub(crate) fn apply_fault(&self, env: &mut Env, host: usize) -> Option<DnsFault> {
         let faults = self.dns_faults.range((host, 0)..(host + 1, 0));
         let ((_, plan_entry), fault) = faults.max_by_key(|(_, fault)| **fault)?;
         env.faults.add_effects(*plan_entry, 1);

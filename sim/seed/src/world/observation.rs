@@ -250,7 +250,7 @@ impl OptionalObserver {
 
     /// Records that a task has taken the result of a request.
     #[cold]
-    pub fn on_request_result(
+    pub(crate) fn on_request_result(
         &mut self,
         now: Time,
         by: Actor,
@@ -291,7 +291,7 @@ impl OptionalObserver {
     /// Records that a task has abandoned a request. `inbox_len` returns the number of messages
     /// queued at an endpoint.
     #[cold]
-    pub fn on_request_abandoned(
+    pub(crate) fn on_request_abandoned(
         &mut self,
         now: Time,
         host: usize,

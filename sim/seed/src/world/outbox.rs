@@ -21,7 +21,7 @@ impl KernelEventOutbox {
         self.0.is_empty()
     }
 
-    pub fn take_all(&mut self) -> Vec<(usize, KernelEvent)> {
+    pub(crate) fn take_all(&mut self) -> Vec<(usize, KernelEvent)> {
         std::mem::take(&mut self.0)
     }
 }

@@ -19,7 +19,7 @@ pub(crate) enum Packet {
 
 impl Packet {
     /// The size of the payload.
-    pub fn payload_len(&self) -> u64 {
+    pub(crate) fn payload_len(&self) -> u64 {
         match self {
             Packet::Message(_, body, _) => body.len(),
             Packet::Fin | Packet::WindowProbe => 0,

@@ -36,11 +36,11 @@ impl RunStatus {
         self.phase_times
     }
 
-    pub fn begin_load(&mut self, now: Time) {
+    pub(crate) fn begin_load(&mut self, now: Time) {
         self.phase_times.load_began = Some(now);
     }
 
-    pub fn mark_healed(&mut self, now: Time) {
+    pub(crate) fn mark_healed(&mut self, now: Time) {
         self.phase_times.healed = Some(now);
     }
 
@@ -60,20 +60,20 @@ impl RunStatus {
         self.recovery_overdue
     }
 
-    pub fn set_unfinished_clients(&mut self, count: usize) {
+    pub(crate) fn set_unfinished_clients(&mut self, count: usize) {
         self.unfinished_clients = count;
     }
 
-    pub fn finish_client(&mut self) {
+    pub(crate) fn finish_client(&mut self) {
         self.unfinished_clients -= 1;
     }
 
     /// The number of clients that are not done.
-    pub fn unfinished_clients(&self) -> usize {
+    pub(crate) fn unfinished_clients(&self) -> usize {
         self.unfinished_clients
     }
 
-    pub fn declare_topic(&mut self, topic: &str) {
+    pub(crate) fn declare_topic(&mut self, topic: &str) {
         self.declared_topics.insert(topic.to_string());
     }
 

@@ -133,7 +133,7 @@ impl From<EngineEvent> for ScheduledEvent {
 
 impl ScheduledEvent {
     /// Whether this event is the simulator's own bookkeeping, which no task waits for.
-    pub fn is_bookkeeping(&self) -> bool {
+    pub(crate) fn is_bookkeeping(&self) -> bool {
         use EngineEvent::{AdvancePhase, BranchRng, SnapshotAndFinish};
         self.is_fault_event()
             || matches!(
@@ -145,7 +145,7 @@ impl ScheduledEvent {
     }
 
     /// Whether this event begins, repeats or ends a planned fault.
-    pub fn is_fault_event(&self) -> bool {
+    pub(crate) fn is_fault_event(&self) -> bool {
         use EngineEvent::{FaultBegin, FaultEnd, FaultFollowUp};
         matches!(
             self,
@@ -154,7 +154,7 @@ impl ScheduledEvent {
     }
 
     /// Whether this event begins a planned fault.
-    pub fn is_fault_begin(&self) -> bool {
+    pub(crate) fn is_fault_begin(&self) -> bool {
         matches!(self, ScheduledEvent::Engine(EngineEvent::FaultBegin { .. }))
     }
 }

@@ -123,7 +123,7 @@ impl SiteLog {
         SiteLog { stages, ignored, keeps_timelines, ..SiteLog::default() }
     }
 
-    pub fn set_in_load(&mut self, is_in_load: bool) {
+    pub(crate) fn set_in_load(&mut self, is_in_load: bool) {
         self.is_in_load = is_in_load;
     }
 
@@ -133,7 +133,7 @@ impl SiteLog {
         host < self.stages.len() && self.is_in_load && !self.ignored.contains(host)
     }
 
-    pub fn on_process_start(&mut self, host: usize, boot: u32) {
+    pub(crate) fn on_process_start(&mut self, host: usize, boot: u32) {
         if let Some(stage) = self.stages.get_mut(host) {
             *stage = if boot > 1 { BootStage::Recovery } else { BootStage::FirstBoot };
         }
@@ -147,14 +147,14 @@ impl SiteLog {
     }
 
     /// Counts a message between two nodes, and returns the kind of its site.
-    pub fn on_peer_message(&mut self, now: Time, from: usize, to: usize) -> SiteKind {
+    pub(crate) fn on_peer_message(&mut self, now: Time, from: usize, to: usize) -> SiteKind {
         let (last_at, count) = self.links.entry((from, to)).or_insert((now, RESUMING_MESSAGES));
         *count = if now - *last_at >= SILENCE_NS { 0 } else { count.saturating_add(1) };
         *last_at = now;
         if *count < RESUMING_MESSAGES { SiteKind::Resume } else { SiteKind::Receive }
     }
 
-    pub fn add_trigger(
+    pub(crate) fn add_trigger(
         &mut self,
         site: SiteId,
         follows: Option<usize>,
@@ -164,7 +164,7 @@ impl SiteLog {
         self.triggers.push(SiteTrigger { site, follows, targets, countdown });
     }
 
-    pub fn await_visit(&mut self, visit: AwaitedVisit) {
+    pub(crate) fn await_visit(&mut self, visit: AwaitedVisit) {
         invariant!(self.awaited.is_none(), "two anchored faults wait at the same time");
         self.awaited = Some(visit);
     }
@@ -174,12 +174,12 @@ impl SiteLog {
     }
 
     /// Prevents all waiting faults from firing.
-    pub fn drop_triggers(&mut self) {
+    pub(crate) fn drop_triggers(&mut self) {
         self.triggers.clear();
     }
 
     /// The triggers whose visit has not occurred.
-    pub fn unfired_triggers(&self) -> impl Iterator<Item = &Countdown> {
+    pub(crate) fn unfired_triggers(&self) -> impl Iterator<Item = &Countdown> {
         self.triggers.iter().map(|trigger| &trigger.countdown)
     }
 
@@ -272,12 +272,12 @@ impl SiteLog {
     }
 
     /// Records that an aimed fault has begun.
-    pub fn count_fault(&mut self, site: SiteId, kind: &str) {
+    pub(crate) fn count_fault(&mut self, site: SiteId, kind: &str) {
         self.reached.entry(site).and_modify(|site| site.faults.push(kind.to_string()));
     }
 
     /// The sites in the order of their names, if the run records them.
-    pub fn take_reached(&mut self) -> Option<Vec<ReachedSite>> {
+    pub(crate) fn take_reached(&mut self) -> Option<Vec<ReachedSite>> {
         let mut sites: Vec<_> = std::mem::take(&mut self.reached).into_values().collect();
         sites.sort_by(|a, b| a.name.cmp(&b.name));
         (!self.stages.is_empty()).then_some(sites)

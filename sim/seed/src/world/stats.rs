@@ -37,7 +37,7 @@ pub(crate) struct RunStats {
 }
 
 impl RunStats {
-    pub fn count_poll(&mut self) {
+    pub(crate) fn count_poll(&mut self) {
         self.totals.polls += 1;
     }
 
@@ -74,7 +74,7 @@ impl RunStats {
         self.jobs_by_work_kind.entry(work.kind).or_default().add(work.bytes);
     }
 
-    pub fn set_trace_bytes(&mut self, bytes: u64) {
+    pub(crate) fn set_trace_bytes(&mut self, bytes: u64) {
         self.trace_bytes = bytes;
     }
 
@@ -83,12 +83,12 @@ impl RunStats {
     }
 
     /// The kinds of work that took CPU time, sorted.
-    pub fn cpu_work_kinds(&self) -> Vec<&'static str> {
+    pub(crate) fn cpu_work_kinds(&self) -> Vec<&'static str> {
         self.jobs_by_work_kind.keys().copied().collect()
     }
 
     /// The sizes of the jobs of this kind that took CPU time.
-    pub fn job_sizes(&self, kind: &str) -> JobSizes {
+    pub(crate) fn job_sizes(&self, kind: &str) -> JobSizes {
         self.jobs_by_work_kind.get(kind).copied().unwrap_or_default()
     }
 

@@ -20,7 +20,7 @@ pub(crate) struct NodeFailure {
 }
 
 impl NodeFailure {
-    pub fn of_error(error: &std::io::Error) -> NodeFailure {
+    pub(crate) fn of_error(error: &std::io::Error) -> NodeFailure {
         let text = error.to_string();
         let exit = error.get_ref().and_then(|it| it.downcast_ref::<ProgramExit>());
         let Some(exit) = exit else {
@@ -38,7 +38,7 @@ impl NodeFailure {
     }
 
     /// The same failure, with `prefix` before its text.
-    pub fn with_prefix(&self, prefix: &str) -> NodeFailure {
+    pub(crate) fn with_prefix(&self, prefix: &str) -> NodeFailure {
         NodeFailure { text: format!("{prefix}{}", self.text), ..self.clone() }
     }
 }
@@ -55,47 +55,47 @@ pub(crate) struct RunStopState {
 
 impl RunStopState {
     /// Ends the run at its next phase step. Called once the verdict is known.
-    pub fn request_stop(&mut self) {
+    pub(crate) fn request_stop(&mut self) {
         self.stop_requested = true;
     }
 
-    pub fn is_stop_requested(&self) -> bool {
+    pub(crate) fn is_stop_requested(&self) -> bool {
         self.stop_requested
     }
 
     /// Whether a livelock, a panic or an exceeded limit waits to be reported.
     #[inline]
-    pub fn has_failure(&self) -> bool {
+    pub(crate) fn has_failure(&self) -> bool {
         self.livelock_message.is_some()
             || self.panic.is_some()
             || self.out_of_memory_message.is_some()
     }
 
-    pub fn set_out_of_memory(&mut self, text: String) {
+    pub(crate) fn set_out_of_memory(&mut self, text: String) {
         self.out_of_memory_message.get_or_insert(text);
     }
 
-    pub fn take_out_of_memory(&mut self) -> Option<String> {
+    pub(crate) fn take_out_of_memory(&mut self) -> Option<String> {
         self.out_of_memory_message.take()
     }
 
-    pub fn has_livelock(&self) -> bool {
+    pub(crate) fn has_livelock(&self) -> bool {
         self.livelock_message.is_some()
     }
 
-    pub fn set_livelock(&mut self, text: String) {
+    pub(crate) fn set_livelock(&mut self, text: String) {
         self.livelock_message = Some(text);
     }
 
-    pub fn take_livelock(&mut self) -> Option<String> {
+    pub(crate) fn take_livelock(&mut self) -> Option<String> {
         self.livelock_message.take()
     }
 
-    pub fn set_panic(&mut self, failure: NodeFailure) {
+    pub(crate) fn set_panic(&mut self, failure: NodeFailure) {
         self.panic = Some(failure);
     }
 
-    pub fn take_panic(&mut self) -> Option<NodeFailure> {
+    pub(crate) fn take_panic(&mut self) -> Option<NodeFailure> {
         self.panic.take()
     }
 
@@ -110,7 +110,7 @@ impl RunStopState {
 
     /// Makes later node failures end only the node's boot, not the run.
     #[cfg(test)]
-    pub fn tolerate_node_failures(&mut self) {
+    pub(crate) fn tolerate_node_failures(&mut self) {
         self.tolerates_node_failures = true;
     }
 }

@@ -132,14 +132,14 @@ impl Supervisor {
     }
 
     /// Whether the host is a job that an upgrade has started again, and that has not completed.
-    pub fn is_migrating(&self, host: usize) -> bool {
+    pub(crate) fn is_migrating(&self, host: usize) -> bool {
         self.services
             .get(host)
             .is_some_and(|it| it.is_upgrading && it.is_awaited_job && !it.has_completed)
     }
 
     /// Whether a deployment would give up if the host became unhealthy now, with no fault to blame.
-    pub fn blocks_upgrade(&self, env: &Env, host: usize) -> bool {
+    pub(crate) fn blocks_upgrade(&self, env: &Env, host: usize) -> bool {
         self.services.get(host).is_some_and(|it| {
             it.is_upgrading
                 && it.is_awaited_server
@@ -169,12 +169,12 @@ impl Supervisor {
     }
 
     /// Whether the host's disk has lost its page cache in this run.
-    pub fn has_lost_power(&self, host: usize) -> bool {
+    pub(crate) fn has_lost_power(&self, host: usize) -> bool {
         self.services.get(host).is_some_and(|service| service.has_lost_power)
     }
 
     /// Whether the host is a job that has exited with 0. Only an upgrade starts it again.
-    pub fn has_completed(&self, host: usize) -> bool {
+    pub(crate) fn has_completed(&self, host: usize) -> bool {
         self.services.get(host).is_some_and(|service| service.has_completed)
     }
 
@@ -190,7 +190,7 @@ impl Supervisor {
         }
     }
 
-    pub fn on_ready(&mut self, host: usize, now: Time) {
+    pub(crate) fn on_ready(&mut self, host: usize, now: Time) {
         if let Some(service) = self.services.get_mut(host) {
             service.ready_at = Some(now);
             service.was_ready = true;
@@ -269,7 +269,7 @@ impl Supervisor {
     }
 
     /// Forgets the restarts that faults may have caused.
-    pub fn on_faults_ended(&mut self) {
+    pub(crate) fn on_faults_ended(&mut self) {
         for service in &mut self.services {
             service.backoff_ns = 0;
             if !service.spec.has_image {
@@ -282,7 +282,7 @@ impl Supervisor {
 
     /// Whether a host with a restart policy may yet turn out to be in a crash loop. It has to stay up for
     /// `uptime_min_ns`, and for longer than it did before its last failure.
-    pub fn is_unproven(&self, env: &Env, host: usize, uptime_min_ns: Time) -> bool {
+    pub(crate) fn is_unproven(&self, env: &Env, host: usize, uptime_min_ns: Time) -> bool {
         let Some(service) = self.services.get(host) else { return false };
         let state = &env.hosts[host];
         let uptime_ns = env.now() - service.started_at;
@@ -296,7 +296,7 @@ impl Supervisor {
     }
 
     /// For how long the host's program has been running, unless it is down or is meant to exit regularly.
-    pub fn uptime_ns(&self, env: &Env, host: usize) -> Option<Time> {
+    pub(crate) fn uptime_ns(&self, env: &Env, host: usize) -> Option<Time> {
         let service = self.services.get(host).filter(|service| !service.is_periodic)?;
         env.hosts[host].has_process().then(|| env.now() - service.started_at)
     }
@@ -307,14 +307,14 @@ impl Supervisor {
     }
 
     /// The hosts whose programs keep failing at `now`, whatever the reason.
-    pub fn crash_loops(&self, now: Time) -> impl Iterator<Item = (usize, &FailureStreak)> {
+    pub(crate) fn crash_loops(&self, now: Time) -> impl Iterator<Item = (usize, &FailureStreak)> {
         let streaks = self.services.iter().enumerate();
         let streaks = streaks.filter_map(|(host, service)| Some((host, service.streak.as_ref()?)));
         streaks.filter(move |(_, it)| it.count >= CRASH_LOOP_FAILURES_MIN && it.is_ongoing(now))
     }
 
     /// The last failure and the number of failures, if the host has failed repeatedly since faults ended.
-    pub fn repeated_failure(&self, host: usize) -> Option<(&FailedStart, u32)> {
+    pub(crate) fn repeated_failure(&self, host: usize) -> Option<(&FailedStart, u32)> {
         let service =
             self.services.get(host).filter(|it| it.failure_count >= CRASH_LOOP_FAILURES_MIN)?;
         Some((service.last_failure.as_ref()?, service.failure_count))

@@ -17,13 +17,13 @@ pub struct Symptom<'a> {
 
 impl Symptom<'_> {
     /// Whether the kinds are the same, apart from their scenarios.
-    pub fn is_same_kind(self, other: Symptom<'_>) -> bool {
+    pub(crate) fn is_same_kind(self, other: Symptom<'_>) -> bool {
         let [own, other] = [self, other].map(|it| (&it.kind.class, &it.kind.check, &it.kind.place));
         own == other
     }
 
     /// Whether this symptom with `cause`, and `other` with `other_cause`, look like one bug.
-    pub fn is_one_bug(
+    pub(crate) fn is_one_bug(
         self,
         cause: &FailureCause,
         other: Symptom<'_>,
@@ -37,7 +37,7 @@ impl Symptom<'_> {
     /// Whether a known failure is surely the same bug. Most bugs of a cluster end in the same checks and
     /// have vague causes, so a link between the checks is enough only if the failure `is_isolated`:
     /// a known bug sometimes reaches a later check before the one that usually catches it.
-    pub fn is_explained_by(
+    pub(crate) fn is_explained_by(
         self,
         cause: &FailureCause,
         known: Symptom<'_>,

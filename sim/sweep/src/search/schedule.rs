@@ -67,14 +67,14 @@ impl SearchSchedule {
     }
 
     /// Whether the run with this number is one that starts without waiting for any result.
-    pub fn is_fresh(&self, number: u64) -> bool {
+    pub(crate) fn is_fresh(&self, number: u64) -> bool {
         let first = self.seeds.first_at_or_after(0).unwrap_or(0);
         let position = number.saturating_sub(first) / self.seeds.shard.shard_count;
         position < FIRST_PLANNED || (position - FIRST_PLANNED) % 2 == 1
     }
 
     /// The stored results of such runs that failed.
-    pub fn stored_fresh_failures(&self) -> impl Iterator<Item = SeedResult> {
+    pub(crate) fn stored_fresh_failures(&self) -> impl Iterator<Item = SeedResult> {
         // Most lines need no parsing.
         let lines = self.stored.iter().filter(|(number, line)| {
             self.is_fresh(**number) && line.contains(r#""verdict":"fail""#)

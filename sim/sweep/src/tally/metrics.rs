@@ -66,7 +66,7 @@ impl MetricSamples {
         }
     }
 
-    pub fn by_seed(&self) -> impl Iterator<Item = (u64, f64)> {
+    pub(crate) fn by_seed(&self) -> impl Iterator<Item = (u64, f64)> {
         self.seeds.iter().cloned().flatten().zip(self.values.iter().copied())
     }
 

@@ -63,7 +63,7 @@ impl ThreadCpuTimes {
 
     /// Returns the `[running, waiting]` time of all threads since `before`, or `None` if no running
     /// time was recorded.
-    pub fn run_and_wait_ns_since(&self, before: &ThreadCpuTimes) -> Option<[u64; 2]> {
+    pub(crate) fn run_and_wait_ns_since(&self, before: &ThreadCpuTimes) -> Option<[u64; 2]> {
         let running_ns = self.increase_since(before, |stats| stats.running_ns);
         let waiting_ns = self.increase_since(before, |stats| stats.waiting_ns);
         (running_ns > 0).then_some([running_ns, waiting_ns])
@@ -72,7 +72,7 @@ impl ThreadCpuTimes {
     /// Returns the CPU time of the Raft driver's threads for each time that a consensus thread was
     /// given a core, since `before`. At low load, that thread sleeps after every step, so this is the
     /// CPU time of one step, including the WAL writes and the applying that it causes.
-    pub fn raft_step_ns_since(&self, before: &ThreadCpuTimes) -> Option<u64> {
+    pub(crate) fn raft_step_ns_since(&self, before: &ThreadCpuTimes) -> Option<u64> {
         let running_ns = self.increase_since(before, |stats| {
             u64::from(stats.role != ThreadRole::Other) * stats.running_ns
         });

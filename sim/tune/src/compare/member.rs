@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::script::SCENARIO_FILE;
 
 /// The first argument of a member's process.
-pub const MEMBER_SUBCOMMAND: &str = "real-member";
+pub(crate) const MEMBER_SUBCOMMAND: &str = "real-member";
 
 /// The arguments of a member's process.
 #[derive(Serialize, Deserialize)]
@@ -33,14 +33,14 @@ pub struct MemberProcessArgs {
 }
 
 /// Builds the member list from two addresses per member: one for peers, then one for clients.
-pub fn members_from_addresses(me: u64, addresses: &[String]) -> Members {
+pub(crate) fn members_from_addresses(me: u64, addresses: &[String]) -> Members {
     let member =
         |(id, pair): (u64, &[String; 2])| Member::new(id, pair[0].as_str(), pair[1].as_str());
     Members { me, all: (1..).zip(addresses.as_chunks().0).map(member).collect() }
 }
 
 /// Exits this process when its stdin is closed, which happens however the parent terminates.
-pub fn exit_with_parent() {
+pub(crate) fn exit_with_parent() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         std::process::exit(exit::INTERRUPTED);
@@ -55,7 +55,11 @@ fn print_role_change(event: &dyn Event) {
 }
 
 /// Runs the node of the scenario in `dir` until the process is killed.
-pub fn member_main(session: &Session, dir: &Path, spec: &MemberProcessArgs) -> Result<(), Error> {
+pub(crate) fn member_main(
+    session: &Session,
+    dir: &Path,
+    spec: &MemberProcessArgs,
+) -> Result<(), Error> {
     exit_with_parent();
     let scenario = session.load_scenario(&dir.join(SCENARIO_FILE).to_string_lossy(), &[])?;
     let boot = scenario

@@ -150,7 +150,11 @@ impl ClusterNetwork {
 
     /// Returns a command that runs `program` in the namespace of `member`, which is a zero-based
     /// index.
-    pub fn command_in_namespace(&self, member: usize, program: impl AsRef<OsStr>) -> Command {
+    pub(crate) fn command_in_namespace(
+        &self,
+        member: usize,
+        program: impl AsRef<OsStr>,
+    ) -> Command {
         let Some(holder) = self.namespace_holders.get(member) else { return Command::new(program) };
         let mut command = Command::new("nsenter");
         command.args(["--net", "--target", &holder.id().to_string()]).arg(program);

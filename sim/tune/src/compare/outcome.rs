@@ -15,12 +15,12 @@ use crate::machine::constants::ProfileConstants;
 use crate::systems::RaftTiming;
 
 /// The tolerance in the baseline, as a multiple of the spread.
-pub const BASELINE_TOLERANCE_SPREADS: f64 = 1.5;
+pub(crate) const BASELINE_TOLERANCE_SPREADS: f64 = 1.5;
 /// The largest tolerance in the baseline, as a fraction of the real value. Without it, one slow real
 /// run would let any prediction pass.
 pub(super) const MAX_BASELINE_TOLERANCE_FRACTION: f64 = 0.5;
 /// The tolerance after a change, as a fraction of the real value.
-pub const VARIANT_TOLERANCE_FRACTION: f64 = 0.25;
+pub(crate) const VARIANT_TOLERANCE_FRACTION: f64 = 0.25;
 
 /// The result of a comparison.
 pub struct CompareResult {
@@ -84,7 +84,7 @@ pub struct MetricComparison {
 }
 
 impl MetricComparison {
-    pub fn is_within_tolerance(&self) -> bool {
+    pub(crate) fn is_within_tolerance(&self) -> bool {
         self.median_difference.abs() <= self.tolerance
     }
 }
@@ -100,14 +100,14 @@ fn sorted(mut values: Vec<f64>) -> Vec<f64> {
 }
 
 /// Summarises the medians of `runs` in one line.
-pub fn format_medians(runs: &[RunMetrics]) -> String {
+pub(crate) fn format_medians(runs: &[RunMetrics]) -> String {
     let [p50, p99, no_leader] =
         [0, 1, 2].map(|index| format_significant(median(&sorted_metric_values(runs, index))));
     format!("write p50 {p50} ms, p99 {p99} ms, no leader {no_leader} ms")
 }
 
 impl RealAndSimulatedRuns {
-    pub fn compare_metrics(&self) -> [MetricComparison; 5] {
+    pub(crate) fn compare_metrics(&self) -> [MetricComparison; 5] {
         std::array::from_fn(|index| {
             let real = sorted_metric_values(&self.real, index);
             let simulated = sorted_metric_values(&self.simulated, index);
@@ -132,14 +132,14 @@ impl RealAndSimulatedRuns {
     }
 
     /// Returns the median writes per second, as `[real, simulated]`.
-    pub fn median_write_rates(&self) -> [f64; 2] {
+    pub(crate) fn median_write_rates(&self) -> [f64; 2] {
         [&self.real, &self.simulated]
             .map(|runs| median(&sorted(runs.iter().map(|run| run.rate).collect())))
     }
 
     /// Returns the median milliseconds per real write that threads ran, and that they waited for a
     /// core.
-    pub fn run_and_wait_ms_per_write(&self) -> Option<[f64; 2]> {
+    pub(crate) fn run_and_wait_ms_per_write(&self) -> Option<[f64; 2]> {
         let all: Vec<[f64; 2]> = self.real.iter().map(|run| run.cores_ms).collect::<Option<_>>()?;
         Some([0, 1].map(|index| median(&sorted(all.iter().map(|times| times[index]).collect()))))
     }

@@ -40,7 +40,7 @@ use crate::machine::shape::{P50_PPM, P99_PPM};
 use crate::probe::samples::LatencySamples;
 
 /// The first argument of a real run's process.
-pub const REAL_RUN_SUBCOMMAND: &str = "real-run";
+pub(crate) const REAL_RUN_SUBCOMMAND: &str = "real-run";
 
 /// The arguments of a real run's process.
 #[derive(Serialize, Deserialize)]
@@ -54,7 +54,11 @@ pub struct RealRunArgs {
 impl RealRunArgs {
     /// Runs the scenario in `dir` in a child process. The child and all its members have exited
     /// when this returns.
-    pub fn run_in_child(&self, dir: &Path, stop: ShouldStopFn<'_>) -> Result<RunMetrics, Error> {
+    pub(crate) fn run_in_child(
+        &self,
+        dir: &Path,
+        stop: ShouldStopFn<'_>,
+    ) -> Result<RunMetrics, Error> {
         let failed = |why| Error::io(Path::new("real run"), &why);
         let mut command = self.between.isolated_command(std::env::current_exe().map_err(failed)?);
         command.arg(REAL_RUN_SUBCOMMAND).arg(dir).arg(json::to_json_string(self));
@@ -127,7 +131,11 @@ fn record_write_latency(event: &dyn Event) {
 }
 
 /// The entry point of a real run's process: performs the run and prints its metrics.
-pub fn real_run_main(session: &Session, dir: &Path, spec: &RealRunArgs) -> Result<(), Error> {
+pub(crate) fn real_run_main(
+    session: &Session,
+    dir: &Path,
+    spec: &RealRunArgs,
+) -> Result<(), Error> {
     exit_with_parent();
     // Raise the fd limit, because each client is a separate `Machine` with its own fds.
     let hard_limit = getrlimit(Resource::Nofile).maximum;

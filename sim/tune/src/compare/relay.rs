@@ -15,7 +15,7 @@ const MAX_DELAYED_CHUNKS: usize = 4_096;
 
 /// Starts a proxy on `host` that forwards to `to` for the lifetime of the process. Returns the
 /// proxy's address.
-pub fn start_delay_proxy(host: &str, to: String, delay: Duration) -> io::Result<String> {
+pub(crate) fn start_delay_proxy(host: &str, to: String, delay: Duration) -> io::Result<String> {
     let listener = TcpListener::bind((host, 0))?;
     let address = listener.local_addr()?.to_string();
     thread::spawn(move || {

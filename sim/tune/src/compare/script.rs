@@ -20,9 +20,9 @@ use crate::machine::load::{ClientPacing, ClusterAndWriteLoad};
 use crate::systems::{RaftTiming, TunableSystem};
 
 /// The file name of the generated scenario.
-pub const SCENARIO_FILE: &str = "compared.toml";
+pub(crate) const SCENARIO_FILE: &str = "compared.toml";
 /// The name and unit of each metric. `no_leader` is the time without a leader per kill.
-pub const METRIC_NAMES_AND_UNITS: [(&str, &str); 5] = [
+pub(crate) const METRIC_NAMES_AND_UNITS: [(&str, &str); 5] = [
     ("write_p50", "ms"),
     ("write_p99", "ms"),
     ("no_leader", "ms"),
@@ -66,7 +66,7 @@ pub struct AddedDelays {
 
 impl AddedDelays {
     /// Returns the profile `machine` with these delays added.
-    pub fn apply_to(&self, machine: &ProfileConstants) -> ProfileConstants {
+    pub(crate) fn apply_to(&self, machine: &ProfileConstants) -> ProfileConstants {
         let origin = "The baseline value plus the added delay.";
         machine
             .map_fsync_latency(origin, |ns| ns + nanos(self.syncs))
@@ -85,17 +85,17 @@ impl AddedDelays {
 
 impl LeaderKillSchedule {
     /// The time from starting the members to starting the workload.
-    pub fn startup_duration(&self) -> Duration {
+    pub(crate) fn startup_duration(&self) -> Duration {
         Duration::from_millis(300) + 3 * self.election
     }
 
     /// How long a killed member stays down.
-    pub fn downtime(&self) -> Duration {
+    pub(crate) fn downtime(&self) -> Duration {
         3 * self.election
     }
 
     /// The time from the start of the load phase to kill `number`, which is zero-based.
-    pub fn kill_time(&self, number: u32) -> Duration {
+    pub(crate) fn kill_time(&self, number: u32) -> Duration {
         self.steady + number * (self.downtime() + self.election + Duration::from_millis(500))
     }
 
@@ -130,7 +130,7 @@ impl LeaderKillSchedule {
     }
 
     /// Simulates one seed of the scenario in `dir`, and returns its metrics.
-    pub fn simulate_seed(
+    pub(crate) fn simulate_seed(
         &self,
         session: &Session,
         dir: &Path,

@@ -110,7 +110,7 @@ impl ProfileConstants {
     }
 
     /// Sets the constants that group slow fsyncs into bursts.
-    pub fn set_fsync_bursts(&mut self, bursts: &FsyncBursts, origin: &str) {
+    pub(crate) fn set_fsync_bursts(&mut self, bursts: &FsyncBursts, origin: &str) {
         for field in FsyncBursts::fields() {
             let value = bursts.get(field.name).expect("every field has a value");
             self.insert(field.name, &value, field.about.trim(), origin);
@@ -118,7 +118,7 @@ impl ProfileConstants {
     }
 
     /// Sets the fixed CPU cost of a kind of work.
-    pub fn set_base_cost(&mut self, kind: &str, cost: Duration, about: &str, origin: &str) {
+    pub(crate) fn set_base_cost(&mut self, kind: &str, cost: Duration, about: &str, origin: &str) {
         self.insert(&format!("cost.{kind}.base"), &show_duration(cost), about, origin);
     }
 
@@ -139,14 +139,22 @@ impl ProfileConstants {
 
     /// Returns a copy with `change` applied to each quantile of the one-way link latency, in
     /// nanoseconds.
-    pub fn map_link_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> ProfileConstants {
+    pub(crate) fn map_link_latency(
+        &self,
+        origin: &str,
+        change: impl Fn(u64) -> u64,
+    ) -> ProfileConstants {
         let mut copy = self.clone();
         copy.set("link_latency", &show_quantiles(&self.hardware.link_latency.map(change)), origin);
         copy
     }
 
     /// Returns a copy with `change` applied to each quantile of the fsync latency, in nanoseconds.
-    pub fn map_fsync_latency(&self, origin: &str, change: impl Fn(u64) -> u64) -> ProfileConstants {
+    pub(crate) fn map_fsync_latency(
+        &self,
+        origin: &str,
+        change: impl Fn(u64) -> u64,
+    ) -> ProfileConstants {
         let mut copy = self.clone();
         copy.set("disk_sync", &show_quantiles(&self.hardware.disk_sync.map(change)), origin);
         copy

@@ -8,17 +8,17 @@ use host::unit::nanos;
 use super::shape::{self, P50_PPM, P99_PPM, P100_PPM};
 
 /// Returns the round-trip time between two hosts at quantile `p`, in parts per million.
-pub fn round_trip_at_quantile(machine: &Hardware, p: u32) -> Duration {
+pub(crate) fn round_trip_at_quantile(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(shape::round_trip_ns(&machine.link_latency, p))
 }
 
 /// Returns the fsync latency at quantile `p`, in parts per million.
-pub fn fsync_latency_at_quantile(machine: &Hardware, p: u32) -> Duration {
+pub(crate) fn fsync_latency_at_quantile(machine: &Hardware, p: u32) -> Duration {
     Duration::from_nanos(machine.disk_sync.at_ppm(u64::from(p)))
 }
 
 /// Summarises the round-trip time and the fsync latency in one line.
-pub fn describe_latencies(machine: &Hardware) -> String {
+pub(crate) fn describe_latencies(machine: &Hardware) -> String {
     let percentiles = |latency: fn(&Hardware, u32) -> Duration| {
         let [p50, p99, max] =
             [P50_PPM, P99_PPM, P100_PPM].map(|p| format_ns(nanos(latency(machine, p))));

@@ -18,7 +18,7 @@ use super::latency::{fsync_latency_at_quantile, round_trip_at_quantile};
 use super::shape::{P50_PPM, P99_PPM};
 
 /// The node that the generated scenarios run.
-pub const STORE_NODE_NAME: &str = "store";
+pub(crate) const STORE_NODE_NAME: &str = "store";
 /// The number of clients is limited because each is a host, with links to all other hosts.
 const CLIENTS_MAX: u64 = 256;
 /// The maximum size of a value, in bytes.
@@ -108,7 +108,7 @@ impl ClusterAndWriteLoad {
 }
 
 /// Fails if this program's registry does not have the store node.
-pub fn require_store_node(session: &Session) -> Result<(), Error> {
+pub(crate) fn require_store_node(session: &Session) -> Result<(), Error> {
     let missing = || {
         Error::usage(format!(
             "this command needs the node `{STORE_NODE_NAME}`, which this program does not include"

@@ -24,13 +24,13 @@ use util::{Invalid, invalid};
 /// The quantiles that a completed distribution always has, in parts per million.
 const STANDARD_QUANTILES: [u32; 6] = [0, 500_000, 900_000, 990_000, 999_000, 1_000_000];
 /// The median, in parts per million.
-pub const P50_PPM: u32 = 500_000;
+pub(crate) const P50_PPM: u32 = 500_000;
 /// The 99th percentile, in parts per million.
-pub const P99_PPM: u32 = 990_000;
+pub(crate) const P99_PPM: u32 = 990_000;
 /// The 99.9th percentile, in parts per million.
-pub const P999_PPM: u32 = 999_000;
+pub(crate) const P999_PPM: u32 = 999_000;
 /// The maximum, in parts per million.
-pub const P100_PPM: u32 = 1_000_000;
+pub(crate) const P100_PPM: u32 = 1_000_000;
 
 /// How quantiles outside the known range are extrapolated from the base distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +109,11 @@ impl KnownQuantiles {
     /// Fills in the lower quantiles from `base`, if only a longer tail is known: the first known
     /// quantile must be at or above `from`, and its value at least the base's. Otherwise returns
     /// `self` unchanged.
-    pub fn fill_lower_quantiles(self, from: u32, base: impl Fn(u32) -> u64) -> KnownQuantiles {
+    pub(crate) fn fill_lower_quantiles(
+        self,
+        from: u32,
+        base: impl Fn(u32) -> u64,
+    ) -> KnownQuantiles {
         let ((first, ns), _) = self.first_and_last();
         if first < from || ns < base(first) {
             return self;
@@ -125,7 +129,7 @@ impl KnownQuantiles {
 
     /// Adds a median to these round-trip times if they have none. It is derived from the base's
     /// one-way latency.
-    pub fn with_derived_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
+    pub(crate) fn with_derived_median(mut self, one_way: &Quantiles) -> KnownQuantiles {
         let median = self
             .fill_missing_from(&one_way.map(|ns| 2 * ns), TailExtrapolation::KeepDifferences)
             .at_ppm(u64::from(P50_PPM));
@@ -136,7 +140,7 @@ impl KnownQuantiles {
     /// Converts round-trip times, which must include the median, to one-way latencies. Values up to
     /// the median are halved. A slower round trip is assumed to be delayed in only one direction,
     /// so a one-way trip gets all of the extra delay, half as often.
-    pub fn to_one_way(&self) -> KnownQuantiles {
+    pub(crate) fn to_one_way(&self) -> KnownQuantiles {
         let half = self.0[&P50_PPM] / 2;
         KnownQuantiles::from_points(self.0.iter().map(|(p, ns)| {
             if *p > P50_PPM { (p.midpoint(P100_PPM), ns - half) } else { (*p, ns / 2) }
@@ -144,7 +148,7 @@ impl KnownQuantiles {
     }
 
     /// Returns the full distribution, with the missing quantiles derived from `base`.
-    pub fn fill_missing_from(&self, base: &Quantiles, tail: TailExtrapolation) -> Quantiles {
+    pub(crate) fn fill_missing_from(&self, base: &Quantiles, tail: TailExtrapolation) -> Quantiles {
         let mut all = self.0.clone();
         if tail == TailExtrapolation::KeepDifferences
             && self.0.len() > 1
@@ -165,7 +169,7 @@ impl KnownQuantiles {
     }
 
     /// Converts to a distribution. The minimum (p0) and the maximum (p100) must be known.
-    pub fn to_quantiles(&self) -> Quantiles {
+    pub(crate) fn to_quantiles(&self) -> Quantiles {
         let points = self.0.iter().map(|(p, ns)| {
             let p = host::unit::show_ratio(Ratio(*p));
             format!("p{} {}", p.trim_end_matches('%'), show_duration(Duration::from_nanos(*ns)))
@@ -202,7 +206,7 @@ impl KnownQuantiles {
 
 /// Returns the round-trip time in nanoseconds at quantile `p`, given the one-way latency. The
 /// inverse of [`KnownQuantiles::to_one_way`].
-pub fn round_trip_ns(one_way: &Quantiles, p: u32) -> u64 {
+pub(crate) fn round_trip_ns(one_way: &Quantiles, p: u32) -> u64 {
     let at = |p: u32| one_way.at_ppm(u64::from(p));
     if p > P50_PPM { at(P50_PPM) + at(p.midpoint(P100_PPM)) } else { 2 * at(p) }
 }

@@ -18,7 +18,7 @@ const DENSITY_MIN: f64 = 0.1;
 
 /// Returns the bursts in latencies that are in the order of measurement, or `None` if they show
 /// none.
-pub fn estimate_bursts(latencies_ns: &[u64]) -> Option<FsyncBursts> {
+pub(crate) fn estimate_bursts(latencies_ns: &[u64]) -> Option<FsyncBursts> {
     let threshold = LatencySamples::new(latencies_ns)?.quantile(P99_PPM);
     let is_slow = |index: usize| latencies_ns.get(index).is_some_and(|ns| *ns > threshold);
     let slow: Vec<usize> = (0..latencies_ns.len()).filter(|index| is_slow(*index)).collect();

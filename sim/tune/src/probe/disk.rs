@@ -43,7 +43,7 @@ pub struct ScratchDir {
 impl ScratchDir {
     /// Creates a scratch directory in `dir`, and removes stale ones. Fails if fewer than `bytes`
     /// are free; the error suggests lowering `flags`.
-    pub fn create_in(dir: &Path, bytes: Size, flags: &str) -> Result<ScratchDir, Error> {
+    pub(crate) fn create_in(dir: &Path, bytes: Size, flags: &str) -> Result<ScratchDir, Error> {
         let failed = |why: io::Error| Error::io(dir, &why);
         for entry in fs::read_dir(dir).map_err(failed)?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
@@ -76,7 +76,7 @@ impl ScratchDir {
     }
 
     /// Whether the directory is on tmpfs or ramfs.
-    pub fn is_in_memory(&self) -> bool {
+    pub(crate) fn is_in_memory(&self) -> bool {
         statfs(&self.path).is_ok_and(|system| IN_MEMORY_FS_TYPES.contains(&system.f_type))
     }
 }
@@ -115,7 +115,7 @@ pub fn random_bytes(bytes: u64) -> Vec<u8> {
 
 /// Returns the rate of transferring `bytes` since `since`, rounded and clamped to the range that a
 /// profile allows.
-pub fn transfer_rate(bytes: u64, since: Instant) -> Rate {
+pub(crate) fn transfer_rate(bytes: u64, since: Instant) -> Rate {
     Rate(
         round_to_three_digits((bytes as f64 / since.elapsed().as_secs_f64()) as u64)
             .clamp(1_000, 1_000_000_000_000),
@@ -135,7 +135,7 @@ impl FsyncProbeLog {
     }
 
     /// Appends one record and fsyncs it. Returns the nanoseconds that each of the two steps took.
-    pub async fn time_append_and_fsync(&self) -> io::Result<[u64; 2]> {
+    pub(crate) async fn time_append_and_fsync(&self) -> io::Result<[u64; 2]> {
         let start = Instant::now();
         self.0.append(IoClass("probe"), self.1.clone()).await?;
         let appended = Instant::now();
@@ -146,7 +146,7 @@ impl FsyncProbeLog {
 
 /// Measures the `[write, read]` bandwidth. Writes at most `bytes`, for about `time` at most, then
 /// reads them back. Returns `None` as soon as `keep_going` returns false.
-pub fn measure_disk_bandwidths(
+pub(crate) fn measure_disk_bandwidths(
     dir: &Path,
     bytes: u64,
     time: Duration,

@@ -66,7 +66,7 @@ pub struct FioWriteStats {
 
 impl FioReport {
     /// Returns the options in effect for a job: its own, or else the global ones.
-    pub fn effective_options(&self, job: &FioJob) -> FioJobOptions {
+    pub(crate) fn effective_options(&self, job: &FioJob) -> FioJobOptions {
         let own = &job.options;
         let global = &self.global_options;
         let either = |own: &Option<String>, global: &Option<String>| {
@@ -84,7 +84,7 @@ impl FioReport {
 
 impl FioJob {
     /// The job's name in quotes, for messages.
-    pub fn quoted_name(&self) -> String {
+    pub(crate) fn quoted_name(&self) -> String {
         runner::json::to_json_string(&self.jobname)
     }
 }
@@ -92,7 +92,7 @@ impl FioJob {
 /// Returns the last report in fio's output, or an empty report if there is none. With
 /// `--status-interval`, fio prints several cumulative reports. Notes may appear between them, as do
 /// text reports with `normal,json`.
-pub fn parse_last_report(text: &str) -> Result<FioReport, Invalid> {
+pub(crate) fn parse_last_report(text: &str) -> Result<FioReport, Invalid> {
     // fio repeats keys, which a `Value` accepts and a derived `Deserialize` does not.
     let mut last = Value::Null;
     let mut rest = text;

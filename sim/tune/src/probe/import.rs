@@ -29,7 +29,7 @@ const FIO_COMMAND: &str = "\
 
 /// Sets the profile's fsync latency from a file of fio output. Returns the constant's origin, which
 /// includes the number of samples.
-pub fn import_fio(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
+pub(crate) fn import_fio(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
     let (syncs, sample_note) = read_quantiles_file(path, parse_fio)?;
     let all = syncs.fill_missing_from(&constants.hardware.disk_sync, TailExtrapolation::KeepRatios);
     let origin = format!("Measured by fio, {}: {sample_note}.", path.display());
@@ -38,7 +38,7 @@ pub fn import_fio(path: &Path, constants: &mut ProfileConstants) -> Result<Strin
 }
 
 /// Sets the profile's link latency from a file of ping output. Returns the constant's origin.
-pub fn import_ping(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
+pub(crate) fn import_ping(path: &Path, constants: &mut ProfileConstants) -> Result<String, Error> {
     let (round_trips, sample_note) = read_quantiles_file(path, parse_ping)?;
     let all = round_trips
         .to_one_way()

@@ -39,7 +39,7 @@ fn with_default_port(input: &str) -> Addr {
 }
 
 /// Returns `count` loopback addresses whose ports are currently free.
-pub fn free_loopback_addresses(count: usize) -> io::Result<Vec<String>> {
+pub(crate) fn free_loopback_addresses(count: usize) -> io::Result<Vec<String>> {
     let held: io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
     held?.iter().map(|held| Ok(held.local_addr()?.to_string())).collect()
 }
@@ -128,7 +128,7 @@ impl EchoConnection {
     }
 
     /// Measures one round trip, in nanoseconds.
-    pub async fn measure_round_trip(&mut self) -> io::Result<u64> {
+    pub(crate) async fn measure_round_trip(&mut self) -> io::Result<u64> {
         self.ping(IO_TIMEOUT).await
     }
 
@@ -150,7 +150,11 @@ impl EchoConnection {
 
     /// Measures the bandwidth by sending at most `bytes`, for about `time` at most, and waiting
     /// until the peer has received them.
-    pub async fn measure_bandwidth(&mut self, bytes: u64, time: Duration) -> io::Result<Rate> {
+    pub(crate) async fn measure_bandwidth(
+        &mut self,
+        bytes: u64,
+        time: Duration,
+    ) -> io::Result<Rate> {
         let message = Chunks::from(random_bytes(BULK_MESSAGE_BYTES));
         let start = Instant::now();
         let mut sent = 0;

@@ -38,7 +38,7 @@ impl LatencySamples {
 
     /// Returns the 95% confidence interval of quantile `p`, or `None` if there are too few samples
     /// beyond it.
-    pub fn quantile_interval(&self, p: u32) -> Option<[u64; 2]> {
+    pub(crate) fn quantile_interval(&self, p: u32) -> Option<[u64; 2]> {
         let n = self.0.len() as f64;
         let p = f64::from(p) / f64::from(P100_PPM);
         let margin = 1.96 * (n * p * (1.0 - p)).sqrt();
@@ -48,7 +48,7 @@ impl LatencySamples {
 
     /// Returns the quantiles for a profile, each reduced by `ns` and rounded to three significant
     /// digits.
-    pub fn quantiles_minus(&self, ns: u64) -> KnownQuantiles {
+    pub(crate) fn quantiles_minus(&self, ns: u64) -> KnownQuantiles {
         KnownQuantiles::from_points(
             PROFILE_QUANTILES
                 .map(|p| (p, round_to_three_digits(self.quantile(p).saturating_sub(ns)))),
@@ -57,7 +57,7 @@ impl LatencySamples {
 }
 
 /// Rounds to three significant digits. More would overstate the precision of a measurement.
-pub fn round_to_three_digits(n: u64) -> u64 {
+pub(crate) fn round_to_three_digits(n: u64) -> u64 {
     let unit = 10u64.pow(n.max(1).ilog10().saturating_sub(2));
     n.saturating_add(unit / 2) / unit * unit
 }

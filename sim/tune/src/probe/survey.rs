@@ -81,7 +81,7 @@ impl SampleKind {
     }
 
     /// The key in the JSON output.
-    pub fn json_key(&self) -> String {
+    pub(crate) fn json_key(&self) -> String {
         match self {
             SampleKind::Append => "append".to_string(),
             SampleKind::Fsync => "sync".to_string(),
@@ -271,7 +271,7 @@ async fn sample_wakeups(host: Host, ticker: Ticker, sink: SampleSink) -> io::Res
 
 impl HostMeasurements {
     /// Samples latencies for `time`, and adds them to the earlier samples.
-    pub fn measure_latencies(
+    pub(crate) fn measure_latencies(
         &mut self,
         config: &MeasurementConfig<'_>,
         time: Duration,
@@ -337,7 +337,7 @@ impl HostMeasurements {
     }
 
     /// Appends the latency samples of `later`.
-    pub fn add_samples_of(&mut self, later: &HostMeasurements) {
+    pub(crate) fn add_samples_of(&mut self, later: &HostMeasurements) {
         for (kind, ns) in &later.samples_ns {
             self.samples_ns.entry(kind.clone()).or_default().extend(ns);
         }
@@ -346,7 +346,7 @@ impl HostMeasurements {
 
     /// Measures the bandwidths one at a time, in about `time` in total. A measurement that a signal
     /// interrupts is discarded.
-    pub fn measure_bandwidths(
+    pub(crate) fn measure_bandwidths(
         &mut self,
         config: &MeasurementConfig<'_>,
         time: Duration,
@@ -388,7 +388,7 @@ impl HostMeasurements {
     }
 
     /// Returns the sorted samples of each kind that has any.
-    pub fn sorted_samples(&self) -> BTreeMap<&SampleKind, LatencySamples> {
+    pub(crate) fn sorted_samples(&self) -> BTreeMap<&SampleKind, LatencySamples> {
         self.samples_ns
             .iter()
             .filter_map(|(kind, ns)| Some((kind, LatencySamples::new(ns)?)))
@@ -396,7 +396,7 @@ impl HostMeasurements {
     }
 
     /// Writes the measurements into `constants`.
-    pub fn update_profile(
+    pub(crate) fn update_profile(
         &self,
         config: &MeasurementConfig<'_>,
         constants: &mut ProfileConstants,

@@ -22,7 +22,7 @@ use super::scenario_files::OwnFaults;
 use crate::timeouts::TolerableFault;
 
 /// The time without a leader. Only a scenario whose nodes report their roles has it.
-pub const OUTAGE_METRIC: &str = "no_leader_max";
+pub(crate) const OUTAGE_METRIC: &str = "no_leader_max";
 /// By default, faults begin between this share of the load and twice that.
 const FAULTS_FROM_SHARE: f64 = 0.2;
 /// The end of the load heals every fault.
@@ -74,7 +74,7 @@ impl Condition {
 }
 
 /// The metric of each bound, followed by [`OUTAGE_METRIC`].
-pub fn recorded_metrics(bounds: &[Bound]) -> Vec<String> {
+pub(crate) fn recorded_metrics(bounds: &[Bound]) -> Vec<String> {
     bounds.iter().map(|it| it.metric.clone()).chain([OUTAGE_METRIC.into()]).collect()
 }
 
@@ -87,7 +87,7 @@ fn can_fail_over(scenario: &Scenario) -> bool {
 /// Writes the conditions of a row, which has `scenario`. `pilot` is a run of it, with the
 /// [`recorded_metrics`] of the problem's bounds. It shows how long the load is, and whether there
 /// is a leader.
-pub fn write_conditions(
+pub(crate) fn write_conditions(
     session: &Session,
     problem: &Problem,
     scenario: &Scenario,

@@ -66,7 +66,7 @@ impl<'a> Names<'a> {
     }
 
     /// Whether the full key `key` is chosen, derived or varied.
-    pub fn has_role(&self, key: &str) -> bool {
+    pub(crate) fn has_role(&self, key: &str) -> bool {
         self.flags.contains_key(key)
     }
 
@@ -76,7 +76,7 @@ impl<'a> Names<'a> {
     }
 
     /// The shortest name under which `--set` finds the setting.
-    pub fn for_set_flag(&self, name: &str) -> String {
+    pub(crate) fn for_set_flag(&self, name: &str) -> String {
         let qualified = self.files.qualify(name);
         let is_unique =
             full_set_key(self.scenario, name) == full_set_key(self.scenario, &qualified);
@@ -104,7 +104,7 @@ impl<'a> Names<'a> {
 
     /// Merges the flags with the `defaults`. A default yields to any flag that names its setting,
     /// including the `--set` of one of `set_keys`.
-    pub fn assign_roles(
+    pub(crate) fn assign_roles(
         &mut self,
         request: &TuningRequest,
         defaults: &TuningDefaults,
@@ -157,7 +157,7 @@ impl<'a> Names<'a> {
         Ok(roles)
     }
 
-    pub fn resolve_derivation(
+    pub(crate) fn resolve_derivation(
         &self,
         derivation: Derivation,
         choices: &[Choice],

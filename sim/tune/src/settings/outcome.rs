@@ -151,7 +151,7 @@ impl Confirmed {
 
 impl ChosenSetting {
     /// The value next to the edge, if it fails.
-    pub fn failing_value(&self) -> Option<&Quantity> {
+    pub(crate) fn failing_value(&self) -> Option<&Quantity> {
         if let Limit::Requirement(value, _) = &self.limit { Some(value) } else { None }
     }
 
@@ -160,7 +160,7 @@ impl ChosenSetting {
         if let Limit::Requirement(_, miss) = &self.limit { Some(miss) } else { None }
     }
 
-    pub fn describe_limit(&self) -> String {
+    pub(crate) fn describe_limit(&self) -> String {
         match &self.limit {
             Limit::Requirement(_, miss) => miss.describe(),
             Limit::Given => format!("{} is the limit of the search", self.value.lower_end()),
@@ -192,7 +192,7 @@ impl Row {
         self.misses().iter().any(Miss::is_inconclusive)
     }
 
-    pub fn is_recommended(&self) -> bool {
+    pub(crate) fn is_recommended(&self) -> bool {
         self.confirmed()
             .is_some_and(|it| it.settings.iter().all(|it| it.recommendation().is_some()))
     }

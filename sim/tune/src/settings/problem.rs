@@ -133,7 +133,7 @@ impl Problem {
     }
 
     /// The scenario of each row, with the starting values.
-    pub fn load_rows(&self, session: &Session) -> Result<Vec<Arc<Scenario>>, Error> {
+    pub(crate) fn load_rows(&self, session: &Session) -> Result<Vec<Arc<Scenario>>, Error> {
         let load =
             |row| session.load_scenario(&self.scenario_file, &self.overrides(row, &self.start()));
         (0..self.row_count()).map(load).collect()
@@ -144,7 +144,7 @@ impl Problem {
     }
 
     /// The name and value of the varied setting in `row`.
-    pub fn row_value(&self, row: usize) -> Option<(String, String)> {
+    pub(crate) fn row_value(&self, row: usize) -> Option<(String, String)> {
         self.variation.as_ref().map(|it| (it.name.clone(), it.values[row].clone()))
     }
 
@@ -157,12 +157,12 @@ impl Problem {
         self.settings.iter().zip(point).map(|(setting, rung)| setting.value(*rung)).collect()
     }
 
-    pub fn chosen_values(&self, point: &Point) -> Overrides {
+    pub(crate) fn chosen_values(&self, point: &Point) -> Overrides {
         let names = self.settings.iter().map(|setting| setting.name.clone());
         names.zip(self.quantities(point).iter().map(Quantity::to_string)).collect()
     }
 
-    pub fn derived_values(&self, row: usize, point: &Point) -> Overrides {
+    pub(crate) fn derived_values(&self, row: usize, point: &Point) -> Overrides {
         let chosen = self.quantities(point);
         self.derived
             .iter()

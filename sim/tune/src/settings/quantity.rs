@@ -64,7 +64,7 @@ impl Quantity {
     }
 
     /// Whether both have the same unit.
-    pub fn is_comparable_with(&self, other: &Quantity) -> bool {
+    pub(crate) fn is_comparable_with(&self, other: &Quantity) -> bool {
         match (&self.unit, &other.unit) {
             (Unit::Number { suffix, .. }, Unit::Number { suffix: other, .. }) => suffix == other,
             (unit, other) => unit == other,
@@ -72,21 +72,21 @@ impl Quantity {
     }
 
     /// Whether this is a number without any unit.
-    pub fn is_plain_number(&self) -> bool {
+    pub(crate) fn is_plain_number(&self) -> bool {
         matches!(&self.unit, Unit::Number { suffix, .. } if suffix.is_empty())
     }
 
-    pub fn is_range(&self) -> bool {
+    pub(crate) fn is_range(&self) -> bool {
         self.upper.is_some()
     }
 
     /// The lower end of a range, or the value itself.
-    pub fn lower_end(&self) -> Quantity {
+    pub(crate) fn lower_end(&self) -> Quantity {
         Quantity { upper: None, ..self.clone() }
     }
 
     /// This quantity with another `amount`. A range keeps the ratio of its ends.
-    pub fn with_amount(&self, amount: f64) -> Quantity {
+    pub(crate) fn with_amount(&self, amount: f64) -> Quantity {
         assert!(self.amount > 0.0, "zero has no ratio");
         let upper = self.upper.map(|upper| self.round(upper * amount / self.amount).max(amount));
         Quantity { amount, upper, unit: self.unit.clone() }
@@ -117,7 +117,7 @@ impl Quantity {
     }
 
     /// The round amounts from `low` to `high` that this unit can express, in ascending order.
-    pub fn round_amounts(&self, low: f64, high: f64) -> Vec<f64> {
+    pub(crate) fn round_amounts(&self, low: f64, high: f64) -> Vec<f64> {
         all_round_amounts()
             .filter(|amount: &f64| (low..=high).contains(amount))
             .filter(|amount| self.has_fractions() || amount.fract() == 0.0)
@@ -125,7 +125,7 @@ impl Quantity {
     }
 
     /// The amount and its unit as in other JSON output: times in ms, sizes in bytes.
-    pub fn in_output_unit(&self) -> (f64, &str) {
+    pub(crate) fn in_output_unit(&self) -> (f64, &str) {
         match &self.unit {
             Unit::Nanoseconds => (self.amount / 1e6, "ms"),
             Unit::Bytes => (self.amount, "bytes"),

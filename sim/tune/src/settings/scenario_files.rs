@@ -89,18 +89,18 @@ impl ScenarioFiles {
     }
 
     /// The name under which `--set` finds `name`. A new variable may have that of a key, such as `port`.
-    pub fn qualify(&self, name: &str) -> String {
+    pub(crate) fn qualify(&self, name: &str) -> String {
         let is_added = self.added_variables.iter().any(|added| added == name);
         if is_added { format!("vars.{name}") } else { name.into() }
     }
 
     /// The number of faults that every seed has.
-    pub fn certain_fault_count(&self) -> usize {
+    pub(crate) fn certain_fault_count(&self) -> usize {
         self.is_certain.iter().filter(|is_certain| **is_certain).count()
     }
 
     /// The number of faults that no variant has.
-    pub fn random_fault_count(&self) -> usize {
+    pub(crate) fn random_fault_count(&self) -> usize {
         self.is_certain.len() - self.certain_fault_count()
     }
 
@@ -155,7 +155,7 @@ fn given_values(request: &TuningRequest) -> impl Iterator<Item = (&str, &str)> {
 
 /// The names of the arguments `{name}` and `--flag={name}` in the scenario's commands. Elsewhere in an
 /// argument, braces are more likely to be the program's own.
-pub fn placeholder_arguments(written: &TomlDoc) -> impl Iterator<Item = &str> {
+pub(crate) fn placeholder_arguments(written: &TomlDoc) -> impl Iterator<Item = &str> {
     let commands = written.keys().filter(|key| key.ends_with(".run"));
     let words = commands.filter_map(|key| scalar(written, key)).flat_map(str::split_whitespace);
     let values = words.filter_map(|word| word.trim_matches(['\'', '"']).rsplit('=').next());

@@ -80,7 +80,7 @@ impl Ladder {
 }
 
 /// Whether a [`Ladder::distance`] is at least `margin`, although 1.2 / 1 - 1 is slightly below 0.2.
-pub fn has_margin(distance: f64, margin: f64) -> bool {
+pub(crate) fn has_margin(distance: f64, margin: f64) -> bool {
     distance >= margin - 1e-9
 }
 
@@ -124,7 +124,7 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    pub fn main_breach(&self) -> &Breach {
+    pub(crate) fn main_breach(&self) -> &Breach {
         &self.breaches[0]
     }
 
@@ -168,7 +168,7 @@ pub struct Edge {
 
 impl Edge {
     /// Whether a requirement fails beyond the edge. Otherwise the values have only run out.
-    pub fn is_set_by_a_run(&self) -> bool {
+    pub(crate) fn is_set_by_a_run(&self) -> bool {
         self.beyond.as_ref().is_some_and(|it| it.main_breach().requirement != Requirement::Valid)
     }
 }

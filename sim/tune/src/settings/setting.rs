@@ -74,7 +74,7 @@ impl Setting {
         self.start.with_amount(self.ladder.amounts[rung])
     }
 
-    pub fn starting_rung(&self) -> usize {
+    pub(crate) fn starting_rung(&self) -> usize {
         let distance = |rung: &usize| (self.ladder.amounts[*rung] / self.start.amount).ln().abs();
         let nearest = self.ladder.allowed().min_by(|a, b| distance(a).total_cmp(&distance(b)));
         nearest.expect("a ladder has a rung")

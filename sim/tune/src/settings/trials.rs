@@ -175,6 +175,6 @@ pub fn replay_command(
 }
 
 /// `NAME=VALUE` for each setting.
-pub fn format_values(values: &[(String, String)]) -> String {
+pub(crate) fn format_values(values: &[(String, String)]) -> String {
     values.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }

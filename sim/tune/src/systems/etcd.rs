@@ -21,7 +21,7 @@ const ELECTION_TIMEOUT_MAX_MS: u64 = 50_000;
 const HEARTBEATS_PER_TIMEOUT_MIN: u64 = 5;
 
 /// `--for etcd`.
-pub const ETCD: TunableSystem = TunableSystem {
+pub(crate) const ETCD: TunableSystem = TunableSystem {
     name: "etcd",
     default_timing: etcd_timing(100, 1_000),
     value_size_max: Size(1_572_864),

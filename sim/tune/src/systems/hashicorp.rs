@@ -15,7 +15,7 @@ use crate::machine::load::VALUE_BYTES_MAX;
 const RAFT_MULTIPLIER_RANGE: std::ops::RangeInclusive<u64> = 1..=10;
 
 /// `--for consul`.
-pub const CONSUL: TunableSystem = TunableSystem {
+pub(crate) const CONSUL: TunableSystem = TunableSystem {
     name: "consul",
     default_timing: timing_for_raft_multiplier(5),
     // The default of `kv_max_value_size`.
@@ -56,7 +56,7 @@ pub const CONSUL: TunableSystem = TunableSystem {
 };
 
 /// `--for nomad`.
-pub const NOMAD: TunableSystem = TunableSystem {
+pub(crate) const NOMAD: TunableSystem = TunableSystem {
     name: "nomad",
     default_timing: timing_for_raft_multiplier(1),
     // Nomad does not limit a Raft entry: `nomad/rpc.go` only logs a warning above 1 MiB. Its limit

@@ -15,7 +15,7 @@ const FETCH_WAIT_MS: u64 = 500;
 const FETCH_TIMEOUT_KEY: &str = "controller.quorum.fetch.timeout.ms";
 
 /// `--for kraft`.
-pub const KRAFT: TunableSystem = TunableSystem {
+pub(crate) const KRAFT: TunableSystem = TunableSystem {
     name: "kraft",
     default_timing: kraft_timing(2_000),
     value_size_max: Size(8 << 20),

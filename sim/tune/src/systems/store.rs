@@ -17,7 +17,7 @@ use crate::machine::shape::P50_PPM;
 use crate::machine::{fsync_latency_at_quantile, round_trip_at_quantile};
 
 /// `--for store`.
-pub const WAVETANK_STORE: TunableSystem = TunableSystem {
+pub(crate) const WAVETANK_STORE: TunableSystem = TunableSystem {
     name: "store",
     default_timing: timing_from_ms(75, 150),
     value_size_max: Size(VALUE_BYTES_MAX),

@@ -10,12 +10,12 @@ use runner::error::Error;
 use util::{Invalid, invalid};
 
 /// The election timeouts to try, in milliseconds. Each system uses those that it allows.
-pub const TIMEOUTS_TO_TRY_MS: [u64; 20] = [
+pub(crate) const TIMEOUTS_TO_TRY_MS: [u64; 20] = [
     50, 100, 150, 200, 300, 400, 500, 750, 1_000, 1_500, 2_000, 3_000, 4_000, 5_000, 7_500, 10_000,
     15_000, 20_000, 30_000, 50_000,
 ];
 /// The longest timeout that `--now` accepts.
-pub const CURRENT_TIMEOUT_MAX_MS: u64 = 120_000;
+pub(crate) const CURRENT_TIMEOUT_MAX_MS: u64 = 120_000;
 
 /// The timing settings of a Raft implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct RaftTiming {
 
 impl RaftTiming {
     /// Creates a timing from values in milliseconds.
-    pub const fn from_ms(tick: u64, heartbeat: u64, [min, max]: [u64; 2]) -> RaftTiming {
+    pub(crate) const fn from_ms(tick: u64, heartbeat: u64, [min, max]: [u64; 2]) -> RaftTiming {
         let election_timeout =
             DurationRange { min: Duration::from_millis(min), max: Duration::from_millis(max) };
         RaftTiming {
@@ -44,18 +44,18 @@ impl RaftTiming {
     /// without contact. The store's followers must randomise their timeouts, or they would all
     /// start elections together. The range is 80% to 100% of `timeout_ms`, which errs on the safe
     /// side.
-    pub fn for_fixed_timeout(heartbeat: u64, timeout_ms: u64) -> RaftTiming {
+    pub(crate) fn for_fixed_timeout(heartbeat: u64, timeout_ms: u64) -> RaftTiming {
         RaftTiming::from_ms((timeout_ms / 200).max(1), heartbeat, [timeout_ms * 4 / 5, timeout_ms])
     }
 
-    pub fn min_election_timeout_ms(self) -> u64 {
+    pub(crate) fn min_election_timeout_ms(self) -> u64 {
         self.election_timeout.min.as_millis() as u64
     }
 }
 
 /// Returns `timing(heartbeat_ms, timeout_ms)` for each timeout to try, with 10 and with 5 heartbeats
 /// per timeout.
-pub fn timing_grid(timing: fn(u64, u64) -> RaftTiming) -> Vec<RaftTiming> {
+pub(crate) fn timing_grid(timing: fn(u64, u64) -> RaftTiming) -> Vec<RaftTiming> {
     TIMEOUTS_TO_TRY_MS
         .into_iter()
         .flat_map(|ms| [timing(ms / 10, ms), timing(ms / 5, ms)])
@@ -140,7 +140,7 @@ pub struct CurrentSettingsReader {
 
 impl CurrentSettingsReader {
     /// Removes the setting that has one of `names`, and returns its key and value.
-    pub fn take_setting(&mut self, names: &[&'static str]) -> Option<(String, String)> {
+    pub(crate) fn take_setting(&mut self, names: &[&'static str]) -> Option<(String, String)> {
         self.known_names.extend(names);
         let index = self
             .remaining
@@ -151,7 +151,7 @@ impl CurrentSettingsReader {
     }
 
     /// Takes an integer setting, which must be in the range `allowed`.
-    pub fn take_integer(
+    pub(crate) fn take_integer(
         &mut self,
         name: &'static str,
         allowed: RangeInclusive<u64>,
@@ -165,7 +165,7 @@ impl CurrentSettingsReader {
 
     /// Takes a duration setting, and returns it in milliseconds. A bare number means milliseconds,
     /// as in etcd and Kafka.
-    pub fn take_millis(
+    pub(crate) fn take_millis(
         &mut self,
         names: &[&'static str],
         default: Duration,
@@ -177,7 +177,7 @@ impl CurrentSettingsReader {
     }
 }
 
-pub fn parse_timeout_ms(text: &str) -> Result<u64, Invalid> {
+pub(crate) fn parse_timeout_ms(text: &str) -> Result<u64, Invalid> {
     let time = text.parse().map(Duration::from_millis).or_else(|_| parse_duration(text))?;
     let ms = time.as_millis() as u64;
     if Duration::from_millis(ms) == time && (1..=CURRENT_TIMEOUT_MAX_MS).contains(&ms) {
@@ -190,6 +190,6 @@ pub fn parse_timeout_ms(text: &str) -> Result<u64, Invalid> {
 }
 
 /// Rounds `time` up to whole milliseconds, and to at least 1.
-pub fn ceil_ms(time: Duration) -> u64 {
+pub(crate) fn ceil_ms(time: Duration) -> u64 {
     (time.as_micros() as u64).div_ceil(1_000).max(1)
 }

@@ -19,7 +19,7 @@ const HEARTBEAT_TICKS_KEY: &str = "raft-heartbeat-ticks";
 const ELECTION_TICKS_KEY: &str = "raft-election-timeout-ticks";
 
 /// `--for tikv`.
-pub const TIKV: TunableSystem = TunableSystem {
+pub(crate) const TIKV: TunableSystem = TunableSystem {
     name: "tikv",
     default_timing: tikv_timing(1_000, 2, 10),
     value_size_max: Size(8 << 20),

@@ -25,7 +25,7 @@ const DISRUPTIONS_MAX: usize = 16;
 /// The time allowed for electing a leader despite split votes, in maximum election timeouts.
 const ELECTION_ROUNDS_ALLOWED: u32 = 12;
 /// The scenario keys that differ between a study's cells.
-pub const STUDY_CELL_KEYS: [&str; 5] =
+pub(crate) const STUDY_CELL_KEYS: [&str; 5] =
     ["heartbeat", "election_timeout", "tick", "boot", "duration"];
 
 /// The cluster to find timeouts for.
@@ -92,7 +92,7 @@ impl ClusterToTune {
 
     /// Returns the disruptions from `--survive`, followed by the default ones that none of those
     /// covers.
-    pub fn all_disruptions(&self) -> Vec<TolerableFault> {
+    pub(crate) fn all_disruptions(&self) -> Vec<TolerableFault> {
         let mut assumed = TolerableFault::defaults(&self.host_profile.hardware);
         assumed.retain(|one| {
             !self.user_disruptions.iter().any(|named| named.is_at_least_as_severe(one))
@@ -101,7 +101,7 @@ impl ClusterToTune {
     }
 
     /// Returns all tests, in this order: no faults, a leader crash, then each disruption.
-    pub fn conditions_to_test(&self) -> Vec<TestCondition> {
+    pub(crate) fn conditions_to_test(&self) -> Vec<TestCondition> {
         let disruptions = self
             .all_disruptions()
             .into_iter()
@@ -114,13 +114,13 @@ impl ClusterToTune {
     }
 
     /// The clients that produce the load on this hardware.
-    pub fn client_pacing(&self) -> ClientPacing {
+    pub(crate) fn client_pacing(&self) -> ClientPacing {
         self.load.client_pacing(&self.host_profile.hardware)
     }
 
     /// Returns the variants for the sensitivity checks, each with one input changed, as
     /// `(directory suffix, description, case)`.
-    pub fn sensitivity_variants(&self) -> Vec<(&'static str, String, ClusterToTune)> {
+    pub(crate) fn sensitivity_variants(&self) -> Vec<(&'static str, String, ClusterToTune)> {
         let with_profile = |host_profile| ClusterToTune { host_profile, ..self.clone() };
         let with_load = |load| ClusterToTune { load, ..self.clone() };
         let doubled = |disruption: TolerableFault| TolerableFault {
@@ -159,7 +159,7 @@ impl ClusterToTune {
     }
 
     /// Returns the name and text of the profile and of each scenario.
-    pub fn generate_files(&self) -> Vec<(String, String)> {
+    pub(crate) fn generate_files(&self) -> Vec<(String, String)> {
         let scenarios = self
             .conditions_to_test()
             .into_iter()
@@ -195,7 +195,11 @@ impl ClusterToTune {
     }
 
     /// Returns the values of [`STUDY_CELL_KEYS`] that run `test` with `timing`.
-    pub fn study_cell_values(&self, test: &TestCondition, timing: RaftTiming) -> [String; 5] {
+    pub(crate) fn study_cell_values(
+        &self,
+        test: &TestCondition,
+        timing: RaftTiming,
+    ) -> [String; 5] {
         let store_timing = (self.system.to_store_timing)(timing);
         let election =
             ELECTION_ROUNDS_ALLOWED * store_timing.election_timeout.max + self.warm_up_time();

@@ -24,7 +24,7 @@ use crate::machine::shape::P100_PPM;
 use crate::machine::{fsync_latency_at_quantile, round_trip_at_quantile};
 
 /// The length of a month in all estimates.
-pub const DAYS_PER_MONTH: f64 = 30.0;
+pub(crate) const DAYS_PER_MONTH: f64 = 30.0;
 /// How many times each period occurs in a month.
 const MONTHLY_COUNT_BY_PERIOD: [(&str, f64); 5] = [
     ("hour", 24.0 * DAYS_PER_MONTH),

@@ -14,7 +14,7 @@ use crate::systems::RaftTiming;
 
 /// The number of seeds needed to observe, with 95% confidence, an event that occurs in 1 seed
 /// in 20. With fewer, the result is provisional.
-pub const MIN_RELIABLE_SEEDS: u64 = 60;
+pub(crate) const MIN_RELIABLE_SEEDS: u64 = 60;
 
 /// The result of a search.
 pub struct TimeoutTuningResult {

@@ -84,7 +84,7 @@ impl SearchRoundResult {
 
     /// Whether `evaluation` is on the Pareto front of recovery time and needless elections: no
     /// other settings are at least as good in both, and better in one.
-    pub fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
+    pub(crate) fn is_on_pareto_front(&self, evaluation: &TimingEvaluation) -> bool {
         let objectives = |evaluation: &TimingEvaluation| {
             [recovery_ms_with_bounds(evaluation)[0], evaluation.monthly_needless_elections()]
         };
@@ -101,7 +101,7 @@ impl SearchRoundResult {
 
 /// Returns the recovery time after a crash as `[mean, lower bound, upper bound]`. This is the time
 /// without a leader, or the election timeout if that time is not estimated.
-pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
+pub(crate) fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
     let timeout = [evaluation.timing.election_timeout.min.as_secs_f64() * 1e3; 3];
     evaluation.no_leader_ms.as_ref().map_or(timeout, |outage| {
         let mean = outage.summary.mean;
@@ -111,7 +111,7 @@ pub fn recovery_ms_with_bounds(evaluation: &TimingEvaluation) -> [f64; 3] {
 }
 
 /// Runs one round of the search, on the input files that `runner` has written.
-pub fn run_search_round(
+pub(crate) fn run_search_round(
     runner: &TimingEvaluator<'_>,
     cluster: &ClusterToTune,
     current_timing: RaftTiming,

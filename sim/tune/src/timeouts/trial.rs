@@ -104,7 +104,7 @@ impl FaultFreeElections {
 
     /// Returns the monthly rate of incidents, each with one or more elections, at which there would
     /// be a 5% chance of observing none.
-    pub fn undetectable_per_month(self) -> f64 {
+    pub(crate) fn undetectable_per_month(self) -> f64 {
         -(0.05_f64.ln()) * self.observations_per_month()
     }
 
@@ -136,7 +136,7 @@ pub struct TimingEvaluation {
 impl TimingEvaluation {
     /// Extrapolates all needless elections that were observed to a month. This orders settings, but
     /// has no confidence interval; see [`FaultFreeElections`].
-    pub fn monthly_needless_elections(&self) -> f64 {
+    pub(crate) fn monthly_needless_elections(&self) -> f64 {
         self.monthly_disruption_elections.mean + self.fault_free_elections.per_month()
     }
 
@@ -146,7 +146,7 @@ impl TimingEvaluation {
     }
 
     /// Whether some run ended before the cluster had recovered from the crash.
-    pub fn is_recovery_cut_off(&self) -> bool {
+    pub(crate) fn is_recovery_cut_off(&self) -> bool {
         self.no_leader_ms.as_ref().is_some_and(|outage| outage.is_lower_bound)
     }
 
@@ -173,7 +173,7 @@ pub struct TimingEvaluator<'a> {
 
 impl TimingEvaluator<'_> {
     /// Writes the case's profile and scenarios.
-    pub fn write_input_files(&self, cluster: &ClusterToTune) -> Result<(), Error> {
+    pub(crate) fn write_input_files(&self, cluster: &ClusterToTune) -> Result<(), Error> {
         std::fs::create_dir_all(&self.dir).map_err(|why| Error::io(&self.dir, &why))?;
         let file = |name: &str| self.dir.join(format!("{name}.toml"));
         for (name, text) in cluster.generate_files() {
@@ -184,7 +184,7 @@ impl TimingEvaluator<'_> {
 
     /// Rejects a `--survive` disruption that is not a valid fault, or that never fires, since any
     /// setting would survive it. Warns of one that fires without an effect.
-    pub fn validate_disruptions(&self, cluster: &ClusterToTune) -> Result<(), Error> {
+    pub(crate) fn validate_disruptions(&self, cluster: &ClusterToTune) -> Result<(), Error> {
         let longest_timing = (cluster.system.timings_to_try)().pop().expect("there are candidates");
         for (index, disruption) in cluster.user_disruptions.iter().enumerate() {
             let usage_error = |why: &str| Error::usage(format!("--survive '{disruption}': {why}"));
@@ -237,7 +237,7 @@ impl TimingEvaluator<'_> {
     }
 
     /// Returns a runner with `1 / divisor` of the seeds, but at least four if there are that many.
-    pub fn with_fewer_seeds(&self, divisor: u64) -> TimingEvaluator<'_> {
+    pub(crate) fn with_fewer_seeds(&self, divisor: u64) -> TimingEvaluator<'_> {
         TimingEvaluator {
             seed_range: self.first_seeds_range(
                 (self.seed_range.end - self.seed_range.start).div_ceil(divisor).max(4),
@@ -247,7 +247,7 @@ impl TimingEvaluator<'_> {
     }
 
     /// Returns a runner with an eighth of the seeds, enough for a rough estimate.
-    pub fn for_rough_estimate(&self) -> TimingEvaluator<'_> {
+    pub(crate) fn for_rough_estimate(&self) -> TimingEvaluator<'_> {
         self.with_fewer_seeds(8)
     }
 
@@ -312,7 +312,7 @@ impl TimingEvaluator<'_> {
 
     /// Returns whether `timing` is stable in the first `seeds` seeds. Tries the longest disruption
     /// first, and stops at the first test that has an election.
-    pub fn keeps_leader_stable(
+    pub(crate) fn keeps_leader_stable(
         &self,
         cluster: &ClusterToTune,
         timing: RaftTiming,

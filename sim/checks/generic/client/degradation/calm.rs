@@ -36,7 +36,7 @@ impl Operation {
     }
 
     /// `None` unless it is an answered operation of this class, whose invocation is known.
-    pub fn latency_of(&self, class: OperationClass) -> Option<Time> {
+    pub(crate) fn latency_of(&self, class: OperationClass) -> Option<Time> {
         let latency = self.ended_ns - self.invoked_ns;
         (self.class == class && self.is_answered() && latency > 0).then_some(latency)
     }
@@ -81,7 +81,7 @@ impl Operations {
         self.kept.is_empty()
     }
 
-    pub fn ending_in(&self, period: &Range<Time>) -> &[Operation] {
+    pub(crate) fn ending_in(&self, period: &Range<Time>) -> &[Operation] {
         let index_of = |at: Time| self.kept.partition_point(|it| it.ended_ns < at);
         &self.kept[index_of(period.start)..index_of(period.end.max(period.start))]
     }
@@ -120,7 +120,7 @@ impl<'a> Timeline<'a> {
 
     /// The parts of the load outside the disturbances and their aftermaths. Each begins with an operation
     /// that was answered, because a failover takes as long as the system's own timeouts say.
-    pub fn calm_stretches(&self) -> Vec<Range<Time>> {
+    pub(crate) fn calm_stretches(&self) -> Vec<Range<Time>> {
         let mut stretches = Vec::new();
         let mut start = self.load.start;
         for disturbance in self.disturbances.iter().chain([&(self.load.end..self.load.end)]) {
@@ -148,7 +148,7 @@ pub(super) mod tests {
     pub const MS: Time = 1_000_000;
 
     /// A write of one key every 10 ms for `seconds`, with the latency that `latency_at` gives.
-    pub fn steady_writes(seconds: u64, latency_at: impl Fn(Time) -> Time) -> Operations {
+    pub(crate) fn steady_writes(seconds: u64, latency_at: impl Fn(Time) -> Time) -> Operations {
         let mut operations = Operations::default();
         for ended_ns in (10..seconds * 100).map(|n| n * 10 * MS) {
             operations.record(&FinishedOperation {

@@ -51,7 +51,7 @@ pub(super) struct OutageTracker {
 }
 
 impl OutageTracker {
-    pub fn on_new_clients(&mut self) {
+    pub(crate) fn on_new_clients(&mut self) {
         self.has_new_clients = true;
     }
 

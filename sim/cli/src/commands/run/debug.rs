@@ -28,7 +28,11 @@ pub struct ProgramDebugging {
 
 impl ProgramDebugging {
     /// Adds backtraces to crashes, and writes core files.
-    pub fn with_core_files(session: &Session, scenario: &Scenario, seed: u64) -> ProgramDebugging {
+    pub(crate) fn with_core_files(
+        session: &Session,
+        scenario: &Scenario,
+        seed: u64,
+    ) -> ProgramDebugging {
         ProgramDebugging {
             options: Arc::new(core_file_options(session, scenario, seed)),
             log: None,
@@ -37,7 +41,7 @@ impl ProgramDebugging {
 
     /// Adds the logs and the stop for gdb that `args` ask for. `trial_run` runs the same seed, and
     /// is called only if the time of the violation is needed.
-    pub fn from_args(
+    pub(crate) fn from_args(
         session: &Session,
         (scenario, seed): (&Scenario, u64),
         (args, format): (&ProgramDebugArgs, OutputFormat),
@@ -59,7 +63,7 @@ impl ProgramDebugging {
     }
 
     /// Whether the run prints or waits for gdb, so that a progress line would be in the way.
-    pub fn uses_terminal(&self) -> bool {
+    pub(crate) fn uses_terminal(&self) -> bool {
         self.options.gdb.is_some() || self.log.as_ref().is_some_and(|log| log.is_printing())
     }
 

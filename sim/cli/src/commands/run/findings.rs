@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use explain::explanation::{EXPLANATION_TIME, Explainer, ExplanationBudget, Findings};
-use explain::loss_cause::add_power_loss_note_until;
+use explain::loss_cause::add_power_loss_note;
 use report::progress::{ProgressLine, run_with_progress_updates};
 use runner::error::Error;
 use seed::outcome::Outcome;
@@ -24,7 +24,7 @@ pub fn add_notes(
     run_time: Duration,
 ) -> Result<(), Error> {
     with_progress(run_time, |budget| {
-        add_power_loss_note_until(session, scenario, options, run, &|| budget.is_spent())
+        add_power_loss_note(session, scenario, options, run, &|| budget.is_spent())
     })
 }
 

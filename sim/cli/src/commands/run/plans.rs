@@ -28,7 +28,7 @@ fn with_progress<T: Send>(label: &str, seconds: u64, work: impl FnOnce() -> T + 
 }
 
 /// Looks for the failure of an anchored plan that passes as it is.
-pub fn search_plan(
+pub(crate) fn search_plan(
     session: &Session,
     scenario_name: &str,
     seed: Option<u64>,
@@ -53,7 +53,7 @@ pub fn search_plan(
 }
 
 /// Saves the plan of `run`, with anchors if it has failed.
-pub fn keep_plan(
+pub(crate) fn keep_plan(
     session: &Session,
     path: &Path,
     overrides: &RunOverrides,

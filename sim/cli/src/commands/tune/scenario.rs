@@ -89,7 +89,7 @@ pub struct ScenarioArgs {
 const COMMAND_HEADING: &str = "With a command";
 
 impl ScenarioArgs {
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.scenario.is_some() || !self.command.is_empty()
     }
 
@@ -117,7 +117,7 @@ impl ScenarioArgs {
 }
 
 /// Searches for the settings of a scenario or a command, and prints the table.
-pub fn tune_and_print(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
+pub(crate) fn tune_and_print(session: &Session, args: &TuneArgs) -> Result<i32, Error> {
     let own = &args.scenario;
     let request = TuningRequest {
         scenario: own.resolve_scenario(session, args)?,

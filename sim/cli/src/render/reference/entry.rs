@@ -84,7 +84,7 @@ impl Entry {
     }
 
     /// Sets the section.
-    pub fn in_section(self, section: &str) -> Entry {
+    pub(crate) fn in_section(self, section: &str) -> Entry {
         Entry { section: section.into(), ..self }
     }
 
@@ -109,7 +109,12 @@ impl Entry {
 
 impl Parameter {
     /// Describes an argument of a command. `choices` is empty unless its value is a keyword.
-    pub fn of_argument(name: String, choices: &[&str], default: String, help: &str) -> Parameter {
+    pub(crate) fn of_argument(
+        name: String,
+        choices: &[&str],
+        default: String,
+        help: &str,
+    ) -> Parameter {
         Parameter { name, values: one_of(choices), default, description: as_sentence(help) }
     }
 

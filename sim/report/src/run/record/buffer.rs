@@ -67,7 +67,7 @@ impl<T> TrimmedTimelineBuffer<T> {
     }
 
     /// Marks a time, so that the items around it are kept in preference to others.
-    pub fn retain_around(&mut self, at_ns: Time, mark: RetentionPriority) {
+    pub(crate) fn retain_around(&mut self, at_ns: Time, mark: RetentionPriority) {
         let next = self.items.get(self.items.partition_point(|item| item.1 <= at_ns));
         let marks = &mut self.mark_sequences[mark as usize];
         if marks.len() == MARKS_PER_PRIORITY_MAX {
@@ -110,7 +110,7 @@ impl<T> TrimmedTimelineBuffer<T> {
         self.items.iter().map(|item| &item.2)
     }
 
-    pub fn dropped_ranges(&self) -> Vec<DroppedRange> {
+    pub(crate) fn dropped_ranges(&self) -> Vec<DroppedRange> {
         let mut gaps = Vec::new();
         let mut next = 0;
         let mut from_ns = 0;

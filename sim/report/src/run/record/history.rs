@@ -53,7 +53,7 @@ pub struct JepsenHistory {
 impl JepsenHistory {
     /// Records client operations, faults and the start of the final fault. Other events are
     /// ignored.
-    pub fn record_op_or_fault(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+    pub(crate) fn record_op_or_fault(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
         let ObservedActivity::Event { event, .. } = activity else { return };
         self.last_event_seq_and_time = (self.last_event_seq_and_time.0 + 1, at_ns);
         let event: &dyn std::any::Any = *event;
@@ -168,7 +168,7 @@ impl JepsenHistory {
     }
 
     /// Renders the history as EDN, or returns `None` if no client accessed a key.
-    pub fn into_edn(mut self) -> Option<String> {
+    pub(crate) fn into_edn(mut self) -> Option<String> {
         self.completed_ops.extend(
             std::mem::take(&mut self.pending_ops).into_values().map(|(op, _)| op).filter(is_write),
         );

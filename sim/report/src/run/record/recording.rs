@@ -196,7 +196,7 @@ impl RunRecording {
     }
 
     /// Truncates and formats an event's text for the HTML report.
-    pub fn format_event_text(source: &str, text: &str) -> String {
+    pub(crate) fn format_event_text(source: &str, text: &str) -> String {
         let text = truncate_with_ellipsis(text, ROW_CHARS_MAX);
         if source == "fault" { humanise_units(&text) } else { text }
     }
@@ -260,7 +260,7 @@ impl RunRecording {
 
     /// Trims the recording so that its JSON takes at most `free_bytes` plus the logs, and returns it
     /// for embedding.
-    pub fn trim_to_fit(
+    pub(crate) fn trim_to_fit(
         &mut self,
         free_bytes: usize,
         violations: &[Violation],

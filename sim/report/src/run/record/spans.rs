@@ -64,14 +64,14 @@ pub struct SpanBuilder {
 
 /// Returns whether an event is fully represented by a span, so that it need not be recorded
 /// separately.
-pub fn is_covered_by_span(activity: &ObservedActivity<'_>) -> bool {
+pub(crate) fn is_covered_by_span(activity: &ObservedActivity<'_>) -> bool {
     let ObservedActivity::Event { event, .. } = *activity else { return false };
     let client_event = (event as &dyn Any).downcast_ref();
     matches!(client_event, Some(ClientEvent::Invoked { .. } | ClientEvent::Returned { .. }))
 }
 
 impl SpanBuilder {
-    pub fn record_activity(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
+    pub(crate) fn record_activity(&mut self, at_ns: Time, activity: &ObservedActivity<'_>) {
         match *activity {
             ObservedActivity::Event { by, event } => {
                 let any: &dyn Any = event;
@@ -173,7 +173,7 @@ impl SpanBuilder {
     }
 
     /// Ends all open spans at the end of the run.
-    pub fn end_all(&mut self, to_ns: Time) {
+    pub(crate) fn end_all(&mut self, to_ns: Time) {
         for span in std::mem::take(&mut self.open).into_values() {
             let outcome =
                 if matches!(span.kind, SpanKind::Role | SpanKind::Pause | SpanKind::DiskStall) {

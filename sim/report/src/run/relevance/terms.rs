@@ -72,7 +72,7 @@ impl Terms {
         terms
     }
 
-    pub fn has_position(&self, position: u64) -> bool {
+    pub(crate) fn has_position(&self, position: u64) -> bool {
         self.positions.iter().any(|(first, last)| (*first..=*last).contains(&position))
     }
 }

@@ -96,7 +96,7 @@ fn describe_faults_injected(outcome: &Outcome, colour: ColourMode) -> String {
 }
 
 /// Renders the client operations involved in the violation.
-pub fn render_involved_ops(evidence: &CheckEvidence, is_complete: bool) -> Option<String> {
+pub(crate) fn render_involved_ops(evidence: &CheckEvidence, is_complete: bool) -> Option<String> {
     let cells = |operation: &ViolationOperation| {
         let completed = operation.completed_ns.map_or("never".to_string(), format_seconds);
         let mark = if operation.blamed { "!" } else { "" };

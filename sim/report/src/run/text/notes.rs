@@ -35,7 +35,11 @@ const REFUSAL_ERRORS: [(&str, &str); 11] = [
 const REFUSALS_WIDTH: usize = 84;
 
 /// Renders the crashes with their backtraces, or with the sanitizer's report.
-pub fn render_crashes(notes: &[&RunNote], labels: &HostLabels, is_complete: bool) -> Vec<String> {
+pub(crate) fn render_crashes(
+    notes: &[&RunNote],
+    labels: &HostLabels,
+    is_complete: bool,
+) -> Vec<String> {
     let render = |note: &&RunNote| {
         let text =
             abridge(&note.text, is_complete).replace('\n', "\n    ").replace("\n    \n", "\n\n");
@@ -76,7 +80,7 @@ fn abridge(text: &str, is_complete: bool) -> String {
 
 /// Whether a refusal may have caused the violation: it lost a write, it came just before, or its error
 /// appears in `report`. Most programs merely probe for features, and do without them.
-pub fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool {
+pub(crate) fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool {
     let is_quoted = |(errno, message): &(&str, &str)| {
         note.refusal.as_ref().is_some_and(|it| it.errno == *errno)
             && (report.contains(errno) || report.to_lowercase().contains(message))
@@ -87,7 +91,7 @@ pub fn may_explain(note: &RunNote, violation: &Violation, report: &str) -> bool 
 }
 
 /// Renders what the power losses dropped that made the run fail.
-pub fn render_power_losses(notes: &[&RunNote], labels: &HostLabels) -> Vec<String> {
+pub(crate) fn render_power_losses(notes: &[&RunNote], labels: &HostLabels) -> Vec<String> {
     let render = |note: &&RunNote| {
         let label =
             format!("power loss on {} at {}", labels.label(&note.host), format_seconds(note.at_ns));
@@ -97,7 +101,7 @@ pub fn render_power_losses(notes: &[&RunNote], labels: &HostLabels) -> Vec<Strin
 }
 
 /// Renders the threads that were blocked when the run gave up waiting.
-pub fn render_blocked_threads(
+pub(crate) fn render_blocked_threads(
     notes: &[&RunNote],
     labels: &HostLabels,
     is_complete: bool,
@@ -111,7 +115,7 @@ pub fn render_blocked_threads(
 }
 
 /// Renders the refused syscalls and flags, grouped by program.
-pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
+pub(crate) fn render_refusals(notes: &[&RunNote]) -> Option<String> {
     let mut lines_by_program = BTreeMap::<&str, Vec<String>>::new();
     for note in notes.iter().filter(|note| note.kind == NoteKind::Refusal) {
         let (program, call) = match &note.refusal {
@@ -133,7 +137,7 @@ pub fn render_refusals(notes: &[&RunNote]) -> Option<String> {
 }
 
 /// Renders the notes that are one sentence each.
-pub fn render_remarks(notes: &[&RunNote], hosts: &HostLabels) -> Option<String> {
+pub(crate) fn render_remarks(notes: &[&RunNote], hosts: &HostLabels) -> Option<String> {
     let labels = [
         (NoteKind::Warning, "warning"),
         (NoteKind::Hint, "hint"),

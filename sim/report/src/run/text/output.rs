@@ -22,7 +22,7 @@ const LINE_CHARS_MAX: usize = 200;
 const TRACE_TIME_MAX_NS: Time = 100_000_000;
 
 /// Returns the lines to quote, as indexes into the trace.
-pub fn select_last_output(
+pub(crate) fn select_last_output(
     outcome: &Outcome,
     violation: &Violation,
     death: Option<&Death>,
@@ -73,7 +73,7 @@ fn identifying_part<'a>(trace: &[RunTraceLine], lines: &'a [usize], count: usize
     &lines[start..lines.len().min(start + count)]
 }
 
-pub fn render_last_output(
+pub(crate) fn render_last_output(
     trace: &[RunTraceLine],
     quoted: &BTreeSet<usize>,
     labels: &HostLabels,

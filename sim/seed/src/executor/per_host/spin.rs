@@ -55,7 +55,12 @@ impl LivelockDetector {
 
     /// If the pending probe has fired, sets the next one, which wakes `waker`. Returns the
     /// description of a livelock if there is one.
-    pub fn check_and_rearm(&mut self, now: Time, waker: &Waker, handle: &Handle) -> Option<String> {
+    pub(crate) fn check_and_rearm(
+        &mut self,
+        now: Time,
+        waker: &Waker,
+        handle: &Handle,
+    ) -> Option<String> {
         if now < self.probe_deadline {
             return None;
         }

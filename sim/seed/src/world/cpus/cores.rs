@@ -90,14 +90,14 @@ impl Cores {
     }
 
     /// Like [`Cores::advance`], for use after a change that makes the scheduled event obsolete.
-    pub fn rearm(&mut self, env: &mut Env, host: usize) {
+    pub(crate) fn rearm(&mut self, env: &mut Env, host: usize) {
         let machine = self.machine_of(host);
         self.machines[machine].next_event_at = None;
         self.advance(env, host);
     }
 
     /// Queues `demand_ns` of work for a thread. The request completes when the work is done.
-    pub fn submit_work(
+    pub(crate) fn submit_work(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -109,13 +109,13 @@ impl Cores {
         self.advance(env, host);
     }
 
-    pub fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
+    pub(crate) fn cancel_work(&mut self, env: &mut Env, host: usize, thread: u32, ticket: Ticket) {
         self.run_queue(host).drop_job(env.now(), run_queue_key(host, thread), ticket);
         self.advance(env, host);
     }
 
     /// Drops all work of a thread.
-    pub fn cancel_thread_work(&mut self, now: Time, host: usize, thread: u32) {
+    pub(crate) fn cancel_thread_work(&mut self, now: Time, host: usize, thread: u32) {
         let key = run_queue_key(host, thread);
         if self.is_shared_by_hosts {
             // A frozen thread stays frozen.
@@ -126,7 +126,7 @@ impl Cores {
     }
 
     /// Drops all work of a host.
-    pub fn cancel_host_work(&mut self, env: &mut Env, host: usize) {
+    pub(crate) fn cancel_host_work(&mut self, env: &mut Env, host: usize) {
         self.run_queue(host).drop_keys(env.now(), |key| key >> THREAD_ID_BITS == host as u32);
         if self.is_shared_by_hosts {
             self.advance(env, host);
@@ -159,7 +159,7 @@ impl Cores {
         self.advance(env, host);
     }
 
-    pub fn set_speed_ppm(&mut self, env: &mut Env, host: usize, ppm: u32) {
+    pub(crate) fn set_speed_ppm(&mut self, env: &mut Env, host: usize, ppm: u32) {
         self.run_queue(host).set_speed(env.now(), ppm);
         self.rearm(env, host);
     }

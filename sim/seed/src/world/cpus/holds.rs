@@ -124,7 +124,7 @@ impl ProgramHolds {
     }
 
     /// Forgets the held threads, because the next boot may reuse their tids.
-    pub fn end_process(&mut self) {
+    pub(crate) fn end_process(&mut self) {
         for fault in &mut self.faults {
             fault.held_until.clear();
             fault.thread_due_at.clear();
@@ -136,7 +136,7 @@ impl ProgramHolds {
     }
 
     /// Whether a thread is held until its fault ends.
-    pub fn has_stalled_thread(&self) -> bool {
+    pub(crate) fn has_stalled_thread(&self) -> bool {
         self.faults.iter().flat_map(|it| it.held_until.values()).any(|end| *end == Time::MAX)
     }
 

@@ -83,7 +83,7 @@ impl Cpus {
     }
 
     /// Returns the id of the host's thread with this name, creating the thread if needed.
-    pub fn get_or_create_thread(&mut self, host: usize, name: &'static str) -> u32 {
+    pub(crate) fn get_or_create_thread(&mut self, host: usize, name: &'static str) -> u32 {
         let threads = &mut self.threads_by_host[host].threads;
         if let Some(id) = threads.iter().position(|thread| thread.name() == name) {
             return id as u32;
@@ -99,7 +99,7 @@ impl Cpus {
     /// Whether the task may be polled now. If not, the task is queued and woken again when it may
     /// be able to run.
     #[inline(always)]
-    pub fn admit_or_enqueue_task(&mut self, env: &mut Env, task: u64) -> bool {
+    pub(crate) fn admit_or_enqueue_task(&mut self, env: &mut Env, task: u64) -> bool {
         let host = env.scheduler.task(task).host();
         let state = &self.threads_by_host[host];
         let thread = &state.threads[env.scheduler.task(task).thread() as usize];
@@ -162,7 +162,7 @@ impl Cpus {
 
     /// Holds a thread, and a core, for the CPU time of `work`. Returns `None` if that is zero.
     #[inline]
-    pub fn submit_work(
+    pub(crate) fn submit_work(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -218,7 +218,7 @@ impl Cpus {
     }
 
     /// Holds a thread, and no core, until the request is freed.
-    pub fn block_thread(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
+    pub(crate) fn block_thread(&mut self, env: &mut Env, host: usize, thread: u32) -> Ticket {
         self.acquire_thread(env, host, thread);
         env.scheduler.open_request(host, WaitReason::BlockedThread(thread))
     }
@@ -303,7 +303,7 @@ impl Cpus {
         self.cores.cancel_host_work(env, host);
     }
 
-    pub fn begin_steal(
+    pub(crate) fn begin_steal(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -314,7 +314,7 @@ impl Cpus {
         self.apply_steals(env, host);
     }
 
-    pub fn end_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
+    pub(crate) fn end_steal(&mut self, env: &mut Env, host: usize, plan_entry: usize) {
         self.threads_by_host[host].cpu_steal_faults.take(plan_entry);
         self.apply_steals(env, host);
         if self.threads_by_host[host].cpu_steal_faults.is_empty()
@@ -338,12 +338,12 @@ impl Cpus {
         self.cores.set_speed_ppm(env, host, 1_000_000_u32.saturating_sub(stolen));
     }
 
-    pub fn program_holds(&mut self, host: usize) -> &mut ProgramHolds {
+    pub(crate) fn program_holds(&mut self, host: usize) -> &mut ProgramHolds {
         &mut self.threads_by_host[host].program_holds
     }
 
     /// The names of the threads of the host's current boot.
-    pub fn thread_names(&self, host: usize) -> Vec<&'static str> {
+    pub(crate) fn thread_names(&self, host: usize) -> Vec<&'static str> {
         self.threads_by_host[host].threads.iter().map(Thread::name).collect()
     }
 

@@ -41,16 +41,16 @@ impl Thread {
     }
 
     /// The key of the thread's random streams.
-    pub fn name_hash(&self) -> u64 {
+    pub(crate) fn name_hash(&self) -> u64 {
         xxh3_64(self.name.as_bytes())
     }
 
-    pub fn is_held_by_other(&self, task: u64) -> bool {
+    pub(crate) fn is_held_by_other(&self, task: u64) -> bool {
         self.holder.is_some_and(|(holder, _)| holder != task)
     }
 
     /// Whether a task is queued although no task holds the thread and no wake-up is under way.
-    pub fn has_forgotten_task(&self, env: &Env) -> bool {
+    pub(crate) fn has_forgotten_task(&self, env: &Env) -> bool {
         // The event that ends a wake-up may be due, but not yet handled.
         let is_waking = self.wake_ups_end_at >= env.now()
             || (!env.profile.hardware.thread_wake.is_zero() && env.scheduler.has_due_event());
@@ -58,7 +58,7 @@ impl Thread {
         self.holder.is_none() && !is_waking && self.waiting_tasks.iter().any(is_live)
     }
 
-    pub fn hold_for_task(&mut self, task: u64) {
+    pub(crate) fn hold_for_task(&mut self, task: u64) {
         self.holder = Some((task, self.holder.map_or(0, |(_, holds)| holds) + 1));
     }
 
@@ -82,7 +82,7 @@ impl Thread {
     }
 
     /// Wakes all tasks that wait for this thread.
-    pub fn wake_waiting_tasks(&mut self, scheduler: &mut Scheduler) {
+    pub(crate) fn wake_waiting_tasks(&mut self, scheduler: &mut Scheduler) {
         for task in std::mem::take(&mut self.waiting_tasks) {
             scheduler.task_mut(task).set_queued_on_thread(false);
             wake_task(task);
@@ -90,7 +90,7 @@ impl Thread {
     }
 
     /// Wakes the waiting tasks that may run: only the holder, if there is one.
-    pub fn wake_runnable_tasks(&mut self, scheduler: &mut Scheduler) {
+    pub(crate) fn wake_runnable_tasks(&mut self, scheduler: &mut Scheduler) {
         let Some((holder, _)) = self.holder else { return self.wake_waiting_tasks(scheduler) };
         self.waiting_tasks.retain(|task| *task != holder);
         if scheduler.task_mut(holder).set_queued_on_thread(false) {
@@ -99,7 +99,7 @@ impl Thread {
     }
 
     /// Returns when the thread's wake-up completes, or `None` if it can poll the task immediately.
-    pub fn begin_wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
+    pub(crate) fn begin_wake_up(&mut self, env: &mut Env, host: usize, task: u64) -> Option<Time> {
         let now = env.now();
         let latency = &env.profile.hardware.thread_wake;
         let awake =

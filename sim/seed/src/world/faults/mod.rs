@@ -28,7 +28,7 @@ use triggers::DiskTriggers;
 
 use super::scheduled_event::EngineEvent;
 use crate::Time;
-pub use triggers::EACH_OCCURRENCE;
+pub(crate) use triggers::EACH_OCCURRENCE;
 pub(crate) use triggers::{Countdown, NodeSet};
 
 /// The faults of scripts are not in the plan, and have the indices from this one on.
@@ -82,14 +82,14 @@ impl Faults {
     }
 
     /// Prevents the triggers that wait for disks or requests from firing.
-    pub fn disable_triggers(&mut self) {
+    pub(crate) fn disable_triggers(&mut self) {
         self.disk_triggers.disable_all();
         self.request_triggers.disable_all();
     }
 
     /// Resizes the effect counters, so that tests can use entries that are not in the plan.
     #[cfg(test)]
-    pub fn set_plan_len(&mut self, plan_entries: usize) {
+    pub(crate) fn set_plan_len(&mut self, plan_entries: usize) {
         self.effect_counts = vec![0; plan_entries + 1];
     }
 
@@ -103,7 +103,7 @@ impl Faults {
     }
 
     /// Returns the index under which the next fault of a script acts.
-    pub fn add_scripted(&mut self) -> usize {
+    pub(crate) fn add_scripted(&mut self) -> usize {
         self.scripted_count += 1;
         FIRST_SCRIPTED_ENTRY + self.scripted_count
     }
@@ -124,16 +124,16 @@ impl Faults {
         self.effect_counts[plan_entry]
     }
 
-    pub fn any_effect(&self) -> bool {
+    pub(crate) fn any_effect(&self) -> bool {
         self.scripted_effect_count > 0 || self.effect_counts.iter().any(|count| *count > 0)
     }
 
-    pub fn is_bug_injected(&self, name: &str) -> bool {
+    pub(crate) fn is_bug_injected(&self, name: &str) -> bool {
         self.injected_bugs.iter().any(|bug| bug == name)
     }
 
     /// Records that the run branches from `streams` while the `active` plan entries are in effect.
-    pub fn record_rng_branch(
+    pub(crate) fn record_rng_branch(
         &mut self,
         active: impl Iterator<Item = usize>,
         streams: RandomStreams,
@@ -142,13 +142,18 @@ impl Faults {
     }
 
     /// The random streams that were in use when the fault began, if the run has branched since.
-    pub fn pre_branch_streams(&self, plan_entry: usize) -> Option<RandomStreams> {
+    pub(crate) fn pre_branch_streams(&self, plan_entry: usize) -> Option<RandomStreams> {
         self.pre_branch_streams.get(&plan_entry).copied()
     }
 
     /// Charges the host to a `[tolerates]` budget. If the budget is exhausted, records that the
     /// fault skipped the host and returns false.
-    pub fn try_charge_budget(&mut self, plan_entry: usize, host: usize, budget: Budget) -> bool {
+    pub(crate) fn try_charge_budget(
+        &mut self,
+        plan_entry: usize,
+        host: usize,
+        budget: Budget,
+    ) -> bool {
         let admitted = match budget {
             Budget::Damages => self.corruption_budgets.try_admit_damage(host),
             Budget::Forgets => self.corruption_budgets.try_admit_silent_loss(host),
@@ -160,43 +165,51 @@ impl Faults {
     }
 
     /// The hosts that the fault skipped, each with the budget that was exhausted.
-    pub fn hosts_skipped_by(&self, plan_entry: usize) -> impl Iterator<Item = (usize, Budget)> {
+    pub(crate) fn hosts_skipped_by(
+        &self,
+        plan_entry: usize,
+    ) -> impl Iterator<Item = (usize, Budget)> {
         let own = self.skipped_hosts.iter().filter(move |(owner, ..)| *owner == plan_entry);
         own.map(|(_, host, budget)| (*host, *budget))
     }
 
-    pub fn corruption_budgets(&self) -> &CorruptionBudgets {
+    pub(crate) fn corruption_budgets(&self) -> &CorruptionBudgets {
         &self.corruption_budgets
     }
 
-    pub fn add_retry_hint(&mut self, host: usize, plan_entry: usize, hint: RetryOverride) {
+    pub(crate) fn add_retry_hint(&mut self, host: usize, plan_entry: usize, hint: RetryOverride) {
         self.client_retry_hints[host].put(plan_entry, hint);
     }
 
-    pub fn remove_retry_hint(&mut self, host: usize, plan_entry: usize) {
+    pub(crate) fn remove_retry_hint(&mut self, host: usize, plan_entry: usize) {
         self.client_retry_hints[host].take(plan_entry);
     }
 
     /// Returns the combined retry hints for the client on `host`. The call counts as an effect.
-    pub fn observe_retry_hints(&mut self, host: usize) -> RetryOverrides {
+    pub(crate) fn observe_retry_hints(&mut self, host: usize) -> RetryOverrides {
         self.count_effect(self.client_retry_hints[host].latest_plan_entry());
         RetryOverrides::combine(self.client_retry_hints[host].all())
     }
 
     /// Makes the fault fire at each occurrence of its trigger event. `key` is the key of its random
     /// streams.
-    pub fn add_repeating(&mut self, plan_entry: usize, key: u64, recurrence: FaultRecurrence) {
+    pub(crate) fn add_repeating(
+        &mut self,
+        plan_entry: usize,
+        key: u64,
+        recurrence: FaultRecurrence,
+    ) {
         self.repeating.add(plan_entry, key, recurrence);
     }
 
     /// The firings of repeating faults so far. Each has its own plan entry index, after the plan's
     /// entries.
-    pub fn firing_log(&self) -> &[FaultFiring] {
+    pub(crate) fn firing_log(&self) -> &[FaultFiring] {
         self.repeating.firing_log()
     }
 
     /// Whether this repeating fault has fired, so that its firings replace its plan entry.
-    pub fn has_repeating_fault_fired(&self, plan_entry: usize) -> bool {
+    pub(crate) fn has_repeating_fault_fired(&self, plan_entry: usize) -> bool {
         self.firing_log().iter().any(|firing| firing.parent_plan_entry == plan_entry)
     }
 

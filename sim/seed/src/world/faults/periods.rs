@@ -11,7 +11,7 @@ pub(crate) struct FaultPeriods {
 }
 
 impl FaultPeriods {
-    pub fn on_begin(&mut self, now: Time) {
+    pub(crate) fn on_begin(&mut self, now: Time) {
         if self.active_count == 0 {
             self.periods.push(now..Time::MAX);
         }
@@ -25,12 +25,12 @@ impl FaultPeriods {
         }
     }
 
-    pub fn first_began_at(&self) -> Option<Time> {
+    pub(crate) fn first_began_at(&self) -> Option<Time> {
         self.periods.first().map(|period| period.start)
     }
 
     /// Whether any fault has been active at or after `time`.
-    pub fn has_any_since(&self, time: Time) -> bool {
+    pub(crate) fn has_any_since(&self, time: Time) -> bool {
         self.periods.last().is_some_and(|period| period.end >= time)
     }
 

@@ -53,18 +53,18 @@ impl RepeatingFaults {
         self.faults.push((plan_entry, key, recurrence));
     }
 
-    pub fn firing_log(&self) -> &[FaultFiring] {
+    pub(crate) fn firing_log(&self) -> &[FaultFiring] {
         &self.firing_log
     }
 
     /// Whether the fault fires at each occurrence of its event.
-    pub fn is_repeating(&self, plan_entry: usize) -> bool {
+    pub(crate) fn is_repeating(&self, plan_entry: usize) -> bool {
         self.faults.iter().any(|(parent_entry, ..)| *parent_entry == plan_entry)
     }
 
     /// Adds a firing for an occurrence at `at` and returns its delay. Returns `None` if the fault
     /// has reached its maximum number of firings. The error describes a livelock.
-    pub fn add_firing(
+    pub(crate) fn add_firing(
         &mut self,
         streams: &RandomStreams,
         plan_entry: usize,

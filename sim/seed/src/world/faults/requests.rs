@@ -24,7 +24,7 @@ impl RequestTriggers {
         !self.active.is_empty()
     }
 
-    pub fn disable_all(&mut self) {
+    pub(crate) fn disable_all(&mut self) {
         self.disabled.append(&mut self.active);
     }
 
@@ -33,7 +33,7 @@ impl RequestTriggers {
     }
 
     /// Returns the plan entry and the delay of each trigger that a request with `text` fires.
-    pub fn fire_matching(&mut self, text: &str, host: usize) -> Vec<(usize, Time)> {
+    pub(crate) fn fire_matching(&mut self, text: &str, host: usize) -> Vec<(usize, Time)> {
         let mut fired = Vec::new();
         self.active.retain_mut(|(pattern, countdown)| {
             if pattern.matches(text) && countdown.count_occurrence(host) {

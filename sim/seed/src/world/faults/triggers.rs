@@ -54,7 +54,7 @@ pub(crate) struct Countdown {
 }
 
 /// The occurrence count that means "fire at every occurrence".
-pub const EACH_OCCURRENCE: u64 = u64::MAX;
+pub(crate) const EACH_OCCURRENCE: u64 = u64::MAX;
 
 impl Countdown {
     /// Counts an occurrence. Returns whether the fault fires now.
@@ -87,7 +87,7 @@ impl DiskEvent {
     pub const NAMES: &'static [&'static str] = &["synced", "dir_synced", "renamed", "syncing"];
 
     /// The time between the event and the start of its triggers' delays.
-    pub fn trigger_offset_ns(self) -> Time {
+    pub(crate) fn trigger_offset_ns(self) -> Time {
         u64::from(matches!(self, DiskEvent::Renamed | DiskEvent::Syncing))
     }
 
@@ -129,7 +129,7 @@ impl DiskTriggers {
     }
 
     /// The recorded events, as (start time of trigger delays, host, event name).
-    pub fn recorded_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
+    pub(crate) fn recorded_events(&self) -> impl Iterator<Item = (Time, usize, &'static str)> {
         self.recorded_events.iter().flatten().map(|(at, host, event)| (*at, *host, event.name()))
     }
 
@@ -139,7 +139,7 @@ impl DiskTriggers {
     }
 
     /// Disables all active triggers.
-    pub fn disable_all(&mut self) {
+    pub(crate) fn disable_all(&mut self) {
         self.disabled.append(&mut self.active);
     }
 
@@ -150,7 +150,7 @@ impl DiskTriggers {
 
     /// Returns the (plan entry, delay) of each trigger that fires on this event, and removes the
     /// triggers that have no occurrences left.
-    pub fn fire_matching(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
+    pub(crate) fn fire_matching(&mut self, event: DiskEvent, host: usize) -> Vec<(usize, Time)> {
         let mut fired = Vec::new();
         self.active.retain_mut(|(awaited, countdown)| {
             if *awaited == event && countdown.count_occurrence(host) {

@@ -23,7 +23,7 @@ use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
 
 impl Network {
-    pub fn close_endpoint(&mut self, env: &mut Env, end: usize, mode: CloseMode) {
+    pub(crate) fn close_endpoint(&mut self, env: &mut Env, end: usize, mode: CloseMode) {
         if self.endpoints[end].process_ended {
             return;
         }

@@ -69,7 +69,7 @@ impl Network {
         self.contacted_by_clients.contains(&host)
     }
 
-    pub fn was_called_by_node(&self, host: usize) -> bool {
+    pub(crate) fn was_called_by_node(&self, host: usize) -> bool {
         self.called_by_nodes.contains(&host)
     }
 
@@ -97,12 +97,12 @@ impl Network {
     }
 
     /// The nodes that have listened, and now do not.
-    pub fn closed_servers(&self) -> impl Iterator<Item = usize> {
+    pub(crate) fn closed_servers(&self) -> impl Iterator<Item = usize> {
         self.servers.iter().copied().filter(|host| !self.has_listener(*host))
     }
 
     /// Whether the host listens on any port, as a server does and a job does not.
-    pub fn has_listener(&self, host: usize) -> bool {
+    pub(crate) fn has_listener(&self, host: usize) -> bool {
         self.listeners.keys().any(|(owner, _)| *owner == host)
     }
 
@@ -112,7 +112,7 @@ impl Network {
         }
     }
 
-    pub fn submit_accept(&mut self, env: &mut Env, host: usize, id: u64) -> Ticket {
+    pub(crate) fn submit_accept(&mut self, env: &mut Env, host: usize, id: u64) -> Ticket {
         let Some(listener) = self.listeners.values_mut().find(|listener| listener.id == id) else {
             let error = Error::new(ErrorKind::NotConnected, "not listening");
             return env.scheduler.open_completed_request(host, Err(error));
@@ -139,7 +139,7 @@ impl Network {
         }
     }
 
-    pub fn submit_connect(
+    pub(crate) fn submit_connect(
         &mut self,
         env: &mut Env,
         host: usize,

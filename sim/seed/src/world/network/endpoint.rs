@@ -107,7 +107,7 @@ impl Endpoint {
     }
 
     /// How the tracer knows a packet that this endpoint sends.
-    pub fn traced_id(&self, packet: &Packet) -> MessageId {
+    pub(crate) fn traced_id(&self, packet: &Packet) -> MessageId {
         match packet {
             Packet::Message(_, _, id) => MessageId::Data(*id),
             Packet::Fin | Packet::WindowProbe => MessageId::Fin(self.index()),
@@ -115,7 +115,7 @@ impl Endpoint {
     }
 
     /// Tells the series if the socket has stopped being an open connection.
-    pub fn report_if_closed(&mut self, env: &mut Env) {
+    pub(crate) fn report_if_closed(&mut self, env: &mut Env) {
         if self.is_counted && (self.is_closed() || !self.is_alive_without_error()) {
             self.is_counted = false;
             env.series.on_connection(env.scheduler.now(), self.host, -1);
@@ -123,7 +123,7 @@ impl Endpoint {
     }
 
     /// Whether the socket's process is alive and the socket has no error.
-    pub fn is_alive_without_error(&self) -> bool {
+    pub(crate) fn is_alive_without_error(&self) -> bool {
         !self.process_ended && self.error.is_none()
     }
 
@@ -136,20 +136,20 @@ impl Endpoint {
         self.error.or((self.process_ended || self.write_closed).then_some(ErrorKind::BrokenPipe))
     }
 
-    pub fn window_has_room(&self, env: &Env, bytes: u64) -> bool {
+    pub(crate) fn window_has_room(&self, env: &Env, bytes: u64) -> bool {
         let window =
             env.profile.hardware.link_window.0.min(self.peer_window_bytes.unwrap_or(u64::MAX));
         self.window_used_bytes == 0 || self.window_used_bytes + bytes <= window
     }
 
     /// How long the endpoint retransmits before the connection times out.
-    pub fn retransmit_give_up_ns(&self, env: &Env) -> Time {
+    pub(crate) fn retransmit_give_up_ns(&self, env: &Env) -> Time {
         self.user_timeout.unwrap_or(nanos(env.profile.hardware.link_give_up))
     }
 
     /// Builds the packet for an outgoing message, and reports the send to the observer.
     #[inline(always)]
-    pub fn build_packet(&self, env: &mut Env, class: IoClass, body: Chunks) -> Packet {
+    pub(crate) fn build_packet(&self, env: &mut Env, class: IoClass, body: Chunks) -> Packet {
         env.sites.on_send(self.host);
         let mut number = 0;
         if env.observer.is_enabled() {

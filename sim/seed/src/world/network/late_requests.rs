@@ -54,7 +54,12 @@ impl Network {
     }
 
     /// Sends the requests that a fault has held on `route`.
-    pub fn release_held_requests(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub(crate) fn release_held_requests(
+        &mut self,
+        env: &mut Env,
+        route: HostPair,
+        plan_entry: usize,
+    ) {
         let is_due = |it: &mut HeldRequest| {
             it.plan_entry == plan_entry && self.endpoints[it.end].route() == route
         };

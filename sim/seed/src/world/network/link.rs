@@ -100,18 +100,18 @@ impl Link {
     }
 
     /// Counts a new connection, and returns its number.
-    pub fn next_connection_number(&mut self) -> u64 {
+    pub(crate) fn next_connection_number(&mut self) -> u64 {
         self.connections_opened += 1;
         self.connections_opened
     }
 
     #[inline(always)]
-    pub fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
+    pub(crate) fn sample_jitter(&mut self, env: &Env, route: HostPair) -> u64 {
         self.jitter.sample(&env.rng_streams, "link", env.hosts.link_rng_key(route), env.now())
     }
 
     /// Samples the latency of a control packet.
-    pub fn sample_control_latency(&mut self, env: &Env, route: HostPair) -> Time {
+    pub(crate) fn sample_control_latency(&mut self, env: &Env, route: HostPair) -> Time {
         let sample = self.sample_jitter(env, route);
         self.model.law.latency.sample_ns(sample) + self.model.extra_latency_ns
     }
@@ -164,7 +164,7 @@ impl Link {
     }
 
     /// What the packet that has just entered the link has ahead of it.
-    pub fn last_transmission(&self, now: Time) -> Transmission {
+    pub(crate) fn last_transmission(&self, now: Time) -> Transmission {
         Transmission {
             bandwidth_ns: self.model.backlog_ns(now),
             is_lossy: self.model.loss_at(now).0 > 0,
@@ -187,7 +187,7 @@ impl Link {
 
     /// Counts a blocked packet as an effect. `forgotten` is the plan entry that made a middlebox
     /// forget the packet's connection, if any.
-    pub fn count_blocked_packet(&self, env: &mut Env, forgotten: Option<usize>) {
+    pub(crate) fn count_blocked_packet(&self, env: &mut Env, forgotten: Option<usize>) {
         env.faults.count_effect(
             self.partition_faults
                 .latest_plan_entry()
@@ -196,12 +196,12 @@ impl Link {
         );
     }
 
-    pub fn resets_at_writes(&self) -> bool {
+    pub(crate) fn resets_at_writes(&self) -> bool {
         self.message_faults.all().any(|fault| fault.kind == MessageFaultKind::Reset)
     }
 
     /// Returns the active message faults, and the key of their random samples for the next message.
-    pub fn faults_for_next_message(&mut self, now: Time) -> (Vec<MessageFault>, u64) {
+    pub(crate) fn faults_for_next_message(&mut self, now: Time) -> (Vec<MessageFault>, u64) {
         if self.message_faults.is_empty() {
             return (Vec::new(), 0);
         }
@@ -227,7 +227,7 @@ impl Link {
         self.model.is_cut() || self.is_held()
     }
 
-    pub fn has_forgotten_connections(&self) -> bool {
+    pub(crate) fn has_forgotten_connections(&self) -> bool {
         !self.blackhole_faults.is_empty()
     }
 
@@ -240,36 +240,36 @@ impl Link {
         self.partition_faults.take(plan_entry).map(|()| self.model.heal()).is_some()
     }
 
-    pub fn begin_hold(&mut self, plan_entry: usize) {
+    pub(crate) fn begin_hold(&mut self, plan_entry: usize) {
         self.hold_faults.put(plan_entry, ());
     }
 
-    pub fn end_hold(&mut self, plan_entry: usize) -> bool {
+    pub(crate) fn end_hold(&mut self, plan_entry: usize) -> bool {
         self.hold_faults.take(plan_entry).is_some()
     }
 
-    pub fn park_packet(&mut self, parked: ParkedPacket) {
+    pub(crate) fn park_packet(&mut self, parked: ParkedPacket) {
         self.parked_packets.push_back(parked);
     }
 
-    pub fn take_parked(&mut self) -> VecDeque<ParkedPacket> {
+    pub(crate) fn take_parked(&mut self) -> VecDeque<ParkedPacket> {
         std::mem::take(&mut self.parked_packets)
     }
 
-    pub fn begin_blackhole(&mut self, plan_entry: usize) {
+    pub(crate) fn begin_blackhole(&mut self, plan_entry: usize) {
         self.blackhole_faults.put(plan_entry, ());
     }
 
-    pub fn end_blackhole(&mut self, plan_entry: usize) -> bool {
+    pub(crate) fn end_blackhole(&mut self, plan_entry: usize) -> bool {
         self.blackhole_faults.take(plan_entry).is_some()
     }
 
-    pub fn begin_slowdown(&mut self, plan_entry: usize, slowdown: LinkSlowdown) {
+    pub(crate) fn begin_slowdown(&mut self, plan_entry: usize, slowdown: LinkSlowdown) {
         self.slowdowns.put(plan_entry, slowdown);
         self.apply_slowdowns();
     }
 
-    pub fn end_slowdown(&mut self, plan_entry: usize) {
+    pub(crate) fn end_slowdown(&mut self, plan_entry: usize) {
         self.slowdowns.take(plan_entry);
         self.apply_slowdowns();
     }
@@ -283,21 +283,21 @@ impl Link {
             limits.min().map(|rate| if base.0 > 0 { rate.min(base) } else { rate });
     }
 
-    pub fn begin_packet_loss(&mut self, plan_entry: usize, fraction: Ratio, until: Time) {
+    pub(crate) fn begin_packet_loss(&mut self, plan_entry: usize, fraction: Ratio, until: Time) {
         self.loss_faults.put(plan_entry, (fraction, until));
         self.model.lossy = self.loss_faults.all().collect();
     }
 
-    pub fn end_packet_loss(&mut self, plan_entry: usize) {
+    pub(crate) fn end_packet_loss(&mut self, plan_entry: usize) {
         self.loss_faults.take(plan_entry);
         self.model.lossy = self.loss_faults.all().collect();
     }
 
-    pub fn message_faults(&self) -> &ActiveFaultValues<MessageFault> {
+    pub(crate) fn message_faults(&self) -> &ActiveFaultValues<MessageFault> {
         &self.message_faults
     }
 
-    pub fn begin_message_fault(&mut self, fault: MessageFault) {
+    pub(crate) fn begin_message_fault(&mut self, fault: MessageFault) {
         self.message_faults.put(fault.plan_entry, fault);
     }
 
@@ -307,7 +307,7 @@ impl Link {
 
     /// Returns a human-readable list of the link's faults, except holds, middlebox faults and
     /// message faults.
-    pub fn describe_faults(&self) -> String {
+    pub(crate) fn describe_faults(&self) -> String {
         let mut faults = Vec::new();
         if self.model.is_cut() {
             faults.push("partitioned".to_string());

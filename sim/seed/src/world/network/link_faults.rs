@@ -26,13 +26,13 @@ fn emit_link_event(env: &mut Env, (from, to): HostPair, event: fn(usize, String)
 }
 
 impl Network {
-    pub fn cut_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub(crate) fn cut_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         self.links[route].cut(plan_entry);
         self.repartitioned_links.insert(route);
         emit_link_event(env, route, |to, to_name| KernelEvent::LinkCut { to, to_name });
     }
 
-    pub fn heal_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub(crate) fn heal_link(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         if self.links[route].heal(plan_entry) {
             self.repartitioned_links.insert(route);
             self.emit_if_healed(env, route);
@@ -40,12 +40,12 @@ impl Network {
     }
 
     /// Returns a link that has been cut or healed since it was last returned.
-    pub fn pop_repartitioned_link(&mut self) -> Option<HostPair> {
+    pub(crate) fn pop_repartitioned_link(&mut self) -> Option<HostPair> {
         self.repartitioned_links.pop_first()
     }
 
     /// Counts one effect for the fault that has cut the link.
-    pub fn count_partition_effect(&self, env: &mut Env, route: HostPair) {
+    pub(crate) fn count_partition_effect(&self, env: &mut Env, route: HostPair) {
         self.links[route].count_blocked_packet(env, None);
     }
 
@@ -121,7 +121,7 @@ impl Network {
         }
     }
 
-    pub fn begin_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub(crate) fn begin_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         self.links[route].begin_blackhole(plan_entry);
         for e in
             self.endpoints.iter_mut().filter(|e| e.route() == route && e.is_alive_without_error())
@@ -131,7 +131,7 @@ impl Network {
         emit_link_event(env, route, |to, to_name| KernelEvent::LinkForgot { to, to_name });
     }
 
-    pub fn end_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
+    pub(crate) fn end_blackhole(&mut self, env: &mut Env, route: HostPair, plan_entry: usize) {
         if !self.links[route].end_blackhole(plan_entry) {
             return;
         }
@@ -174,20 +174,31 @@ impl Network {
         }
     }
 
-    pub fn begin_slowdown(&mut self, route: HostPair, plan_entry: usize, slowdown: LinkSlowdown) {
+    pub(crate) fn begin_slowdown(
+        &mut self,
+        route: HostPair,
+        plan_entry: usize,
+        slowdown: LinkSlowdown,
+    ) {
         self.links[route].begin_slowdown(plan_entry, slowdown);
     }
 
-    pub fn end_slowdown(&mut self, route: HostPair, plan_entry: usize) {
+    pub(crate) fn end_slowdown(&mut self, route: HostPair, plan_entry: usize) {
         self.links[route].end_slowdown(plan_entry);
     }
 
     /// Makes the link lose `fraction` of its packets, until `until` at the latest.
-    pub fn begin_loss(&mut self, route: HostPair, plan_entry: usize, fraction: Ratio, until: Time) {
+    pub(crate) fn begin_loss(
+        &mut self,
+        route: HostPair,
+        plan_entry: usize,
+        fraction: Ratio,
+        until: Time,
+    ) {
         self.links[route].begin_packet_loss(plan_entry, fraction, until);
     }
 
-    pub fn end_loss(&mut self, route: HostPair, plan_entry: usize) {
+    pub(crate) fn end_loss(&mut self, route: HostPair, plan_entry: usize) {
         self.links[route].end_packet_loss(plan_entry);
     }
 }

@@ -21,7 +21,7 @@ use crate::world::env::Env;
 use crate::world::packet::Packet;
 
 impl Network {
-    pub fn begin_message_fault(&mut self, route: HostPair, fault: MessageFault) {
+    pub(crate) fn begin_message_fault(&mut self, route: HostPair, fault: MessageFault) {
         self.links[route].begin_message_fault(fault);
         self.active_message_fault_count += 1;
     }
@@ -33,7 +33,7 @@ impl Network {
     }
 
     /// Returns the id by which faults refer to a message class, assigning one if needed.
-    pub fn intern_message_class(&mut self, class: &str) -> usize {
+    pub(crate) fn intern_message_class(&mut self, class: &str) -> usize {
         self.message_classes.iter().position(|known| known == class).unwrap_or_else(|| {
             self.message_classes.push(class.to_string());
             self.message_classes.len() - 1

@@ -154,7 +154,7 @@ impl Network {
         self.buffered_bytes
     }
 
-    pub fn link_model(&self, route: HostPair) -> &LinkModel {
+    pub(crate) fn link_model(&self, route: HostPair) -> &LinkModel {
         self.links[route].model()
     }
 
@@ -165,7 +165,7 @@ impl Network {
     }
 
     /// Whether any node cannot reach another, at least over their existing connections.
-    pub fn any_node_is_unreachable(&self, env: &Env) -> bool {
+    pub(crate) fn any_node_is_unreachable(&self, env: &Env) -> bool {
         let is_broken = |link: &Link| link.is_blocked() || link.has_forgotten_connections();
         env.hosts
             .node_indices()
@@ -177,7 +177,7 @@ impl Network {
     }
 
     /// The number of messages that wait to be read at an endpoint.
-    pub fn inbox_len(&self, end: usize) -> usize {
+    pub(crate) fn inbox_len(&self, end: usize) -> usize {
         self.endpoints[end].inbox.len()
     }
 
@@ -207,12 +207,12 @@ impl Network {
     }
 
     #[cfg(test)]
-    pub fn active_message_fault_count(&self) -> usize {
+    pub(crate) fn active_message_fault_count(&self) -> usize {
         self.active_message_fault_count
     }
 
     #[cfg(test)]
-    pub fn reads_slowly(&self, host: usize) -> bool {
+    pub(crate) fn reads_slowly(&self, host: usize) -> bool {
         self.read_throttles[host].is_limited()
     }
 

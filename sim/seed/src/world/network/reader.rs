@@ -26,16 +26,16 @@ impl SocketReadThrottle {
     }
 
     /// The most recent plan entry that slows this reader.
-    pub fn limiting_plan_entry(&self) -> Option<usize> {
+    pub(crate) fn limiting_plan_entry(&self) -> Option<usize> {
         self.rate_limits.latest_plan_entry()
     }
 
-    pub fn rate_generation(&self) -> u64 {
+    pub(crate) fn rate_generation(&self) -> u64 {
         self.rate_generation
     }
 
     /// Sets a plan entry's rate limit, or removes it if `rate` is `None`.
-    pub fn set_rate(&mut self, now: Time, plan_entry: usize, rate: Option<Rate>) {
+    pub(crate) fn set_rate(&mut self, now: Time, plan_entry: usize, rate: Option<Rate>) {
         match rate {
             Some(rate) => self.rate_limits.put(plan_entry, rate),
             None => _ = self.rate_limits.take(plan_entry),
@@ -45,7 +45,7 @@ impl SocketReadThrottle {
     }
 
     /// Schedules the time at which a message of `bytes` bytes becomes readable at endpoint `end`.
-    pub fn schedule_read(&mut self, env: &mut Env, end: usize, bytes: u64) {
+    pub(crate) fn schedule_read(&mut self, env: &mut Env, end: usize, bytes: u64) {
         let Some(rate) = self.rate_limits.all().min().filter(|rate| rate.0 > 0) else { return };
         self.busy_until = self.busy_until.max(env.now()).saturating_add(transfer_ns(bytes, rate));
         env.scheduler.schedule(

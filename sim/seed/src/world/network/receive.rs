@@ -189,7 +189,7 @@ impl Network {
 
     /// Sets a plan entry's limit on the read rate of the host's process, or removes it if `rate` is
     /// `None`. When the last limit ends, all messages become readable immediately.
-    pub fn set_read_rate(
+    pub(crate) fn set_read_rate(
         &mut self,
         env: &mut Env,
         host: usize,

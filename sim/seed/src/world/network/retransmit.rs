@@ -21,7 +21,7 @@ use crate::world::packet::Packet;
 use crate::world::scheduled_event::NetworkEvent;
 
 impl Network {
-    pub fn set_user_timeout(&mut self, end: usize, timeout: Duration) {
+    pub(crate) fn set_user_timeout(&mut self, end: usize, timeout: Duration) {
         self.endpoints[end].user_timeout = Some(nanos(timeout));
     }
 

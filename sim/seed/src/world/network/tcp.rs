@@ -18,7 +18,7 @@ pub(super) const SEGMENT_BYTES: usize = 1448;
 const BURST_SEGMENTS_MAX: u64 = 10;
 
 impl Network {
-    pub fn apply_tcp_setting(&mut self, env: &mut Env, end: usize, setting: TcpSetting) {
+    pub(crate) fn apply_tcp_setting(&mut self, env: &mut Env, end: usize, setting: TcpSetting) {
         let e = &mut self.endpoints[end];
         match setting {
             TcpSetting::Keepalive(timing) => self.set_keepalive(env, end, timing),

@@ -85,7 +85,7 @@ impl EventQueue {
 
     /// The time of the earliest event.
     #[inline]
-    pub fn peek_time(&self) -> Option<Time> {
+    pub(crate) fn peek_time(&self) -> Option<Time> {
         self.first.map(|key| key.due_at())
     }
 
@@ -108,7 +108,7 @@ impl EventQueue {
 
     /// Drops the earliest event.
     #[inline(never)]
-    pub fn discard_first(&mut self) {
+    pub(crate) fn discard_first(&mut self) {
         self.pop();
     }
 
@@ -121,7 +121,10 @@ impl EventQueue {
     }
 
     /// Drops the events that match, which must all be bookkeeping.
-    pub fn drop_bookkeeping_events_if(&mut self, predicate: impl Fn(&ScheduledEvent) -> bool) {
+    pub(crate) fn drop_bookkeeping_events_if(
+        &mut self,
+        predicate: impl Fn(&ScheduledEvent) -> bool,
+    ) {
         self.near.extend(self.first.map(Reverse));
         for heap in [&mut self.near, &mut self.distant] {
             heap.retain(|Reverse(key)| {
@@ -133,7 +136,7 @@ impl EventQueue {
         self.advance_first();
     }
 
-    pub fn has_only_bookkeeping(&self) -> bool {
+    pub(crate) fn has_only_bookkeeping(&self) -> bool {
         self.foreground_count == 0
     }
 }

@@ -78,7 +78,7 @@ impl Scheduler {
     }
 
     #[inline]
-    pub fn schedule_in(&mut self, ns: Time, event: impl Into<ScheduledEvent>) {
+    pub(crate) fn schedule_in(&mut self, ns: Time, event: impl Into<ScheduledEvent>) {
         self.schedule(self.now + ns, event);
     }
 
@@ -92,12 +92,12 @@ impl Scheduler {
     }
 
     /// Makes the engine check now whether the run should enter another phase or end.
-    pub fn wake_engine(&mut self) {
+    pub(crate) fn wake_engine(&mut self) {
         self.schedule(self.now, EngineEvent::AdvancePhase);
     }
 
     #[inline]
-    pub fn has_due_event(&self) -> bool {
+    pub(crate) fn has_due_event(&self) -> bool {
         self.event_queue.peek_time().is_some_and(|at| at <= self.now)
     }
 
@@ -122,14 +122,17 @@ impl Scheduler {
 
     /// Makes the time follow madsim's clock, or stops following it if `clock` is `None`. Returns
     /// the previous clock.
-    pub fn replace_madsim_clock(&mut self, clock: Option<MadsimClock>) -> Option<MadsimClock> {
+    pub(crate) fn replace_madsim_clock(
+        &mut self,
+        clock: Option<MadsimClock>,
+    ) -> Option<MadsimClock> {
         std::mem::replace(&mut self.madsim_clock, clock)
     }
 
     /// Called before every use of the world. If a madsim task uses the world between two executor
     /// steps, this updates the time and wakes the executor to handle the task's changes.
     #[inline]
-    pub fn sync_with_madsim(&mut self) {
+    pub(crate) fn sync_with_madsim(&mut self) {
         if self.madsim_clock.is_some() {
             self.sync_with_madsim_slow();
         }
@@ -144,22 +147,22 @@ impl Scheduler {
 
     /// Removes and returns the next due event, with its scheduled time.
     #[inline]
-    pub fn pop_due_event(&mut self) -> Option<(Time, ScheduledEvent)> {
+    pub(crate) fn pop_due_event(&mut self) -> Option<(Time, ScheduledEvent)> {
         if self.has_due_event() { self.event_queue.pop() } else { None }
     }
 
     /// Drops all scheduled events of planned faults.
-    pub fn drop_fault_events(&mut self) {
+    pub(crate) fn drop_fault_events(&mut self) {
         self.event_queue.drop_bookkeeping_events_if(ScheduledEvent::is_fault_event);
     }
 
     /// Drops the planned faults that have not begun.
-    pub fn drop_unstarted_faults(&mut self) {
+    pub(crate) fn drop_unstarted_faults(&mut self) {
         self.event_queue.drop_bookkeeping_events_if(ScheduledEvent::is_fault_begin);
     }
 
     /// Whether only the simulator's own bookkeeping events are scheduled.
-    pub fn has_only_bookkeeping(&self) -> bool {
+    pub(crate) fn has_only_bookkeeping(&self) -> bool {
         self.event_queue.has_only_bookkeeping()
     }
 }
@@ -176,7 +179,11 @@ impl Scheduler {
     }
 
     /// Creates a request that is already complete.
-    pub fn open_completed_request(&mut self, host: usize, outcome: io::Result<OpOutput>) -> Ticket {
+    pub(crate) fn open_completed_request(
+        &mut self,
+        host: usize,
+        outcome: io::Result<OpOutput>,
+    ) -> Ticket {
         let task = self.current_task.unwrap_or(u64::MAX);
         self.requests.insert(host, task, RequestState::Done(outcome))
     }
@@ -188,7 +195,7 @@ impl Scheduler {
 
     /// Completes a request and wakes its task. Does nothing if the request is no longer pending.
     #[inline(always)]
-    pub fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
+    pub(crate) fn complete_request(&mut self, ticket: Ticket, outcome: io::Result<OpOutput>) {
         if self.is_traced {
             self.complete_traced_request(ticket, outcome);
         } else {
@@ -283,7 +290,7 @@ impl Scheduler {
     }
 
     #[inline]
-    pub fn task_mut(&mut self, id: u64) -> &mut Task {
+    pub(crate) fn task_mut(&mut self, id: u64) -> &mut Task {
         &mut self.tasks[id as usize]
     }
 
@@ -293,12 +300,12 @@ impl Scheduler {
     }
 
     /// The task that is being polled.
-    pub fn current_task(&self) -> Option<u64> {
+    pub(crate) fn current_task(&self) -> Option<u64> {
         self.current_task
     }
 
     /// The ids of the host's tasks that have not ended, in ascending order.
-    pub fn live_tasks_of(&self, host: usize) -> impl ExactSizeIterator<Item = u64> {
+    pub(crate) fn live_tasks_of(&self, host: usize) -> impl ExactSizeIterator<Item = u64> {
         self.host_tasks[host].live_ids.iter().copied()
     }
 
@@ -339,7 +346,7 @@ impl Scheduler {
     }
 
     /// Submits a request that completes when the task ends.
-    pub fn submit_join(&mut self, host: usize, id: u64) -> Ticket {
+    pub(crate) fn submit_join(&mut self, host: usize, id: u64) -> Ticket {
         if self.tasks.get(id as usize).is_none_or(Task::is_done) {
             return self.open_completed_request(host, Ok(OpOutput::Unit));
         }
@@ -365,17 +372,17 @@ impl Scheduler {
     }
 
     #[inline]
-    pub fn has_discarded_futures(&self) -> bool {
+    pub(crate) fn has_discarded_futures(&self) -> bool {
         !self.discarded_futures.is_empty()
     }
 
     /// The futures of ended tasks, to be dropped once the world is no longer borrowed.
-    pub fn take_discarded_futures(&mut self) -> Vec<TaskFuture> {
+    pub(crate) fn take_discarded_futures(&mut self) -> Vec<TaskFuture> {
         std::mem::take(&mut self.discarded_futures)
     }
 
     /// Takes the futures of all tasks, one by one, after the run.
-    pub fn drain_futures(&mut self) -> impl Iterator<Item = TaskFuture> {
+    pub(crate) fn drain_futures(&mut self) -> impl Iterator<Item = TaskFuture> {
         self.tasks.iter_mut().filter_map(Task::take_future)
     }
 
@@ -391,7 +398,7 @@ impl Scheduler {
     }
 
     /// Cancels the pending panics that `plan_entry` has injected into the host's tasks.
-    pub fn cancel_injected_panics(&mut self, host: usize, plan_entry: usize) {
+    pub(crate) fn cancel_injected_panics(&mut self, host: usize, plan_entry: usize) {
         for id in &self.host_tasks[host].live_ids {
             self.tasks[*id as usize].cancel_injected_panic(plan_entry);
         }

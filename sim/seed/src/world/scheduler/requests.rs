@@ -167,7 +167,7 @@ impl RequestTable {
     }
 
     #[inline]
-    pub fn ticket_at(&self, index: usize) -> Ticket {
+    pub(crate) fn ticket_at(&self, index: usize) -> Ticket {
         u64::from(self.slots[index].generation) << 32 | index as u64
     }
 
@@ -178,7 +178,7 @@ impl RequestTable {
     }
 
     #[inline]
-    pub fn get_pending(&self, ticket: Ticket) -> Option<PendingRequest> {
+    pub(crate) fn get_pending(&self, ticket: Ticket) -> Option<PendingRequest> {
         let slot = self.slots.get(slot_index(ticket))?;
         match slot.state {
             RequestState::Pending(reason) if u64::from(slot.generation) == ticket >> 32 => {
@@ -201,11 +201,11 @@ impl RequestTable {
         Some(slot.task)
     }
 
-    pub fn set_scheduled_outcome(&mut self, ticket: Ticket, done: OpOutput) {
+    pub(crate) fn set_scheduled_outcome(&mut self, ticket: Ticket, done: OpOutput) {
         self.slot_mut(ticket).expect("a new request").scheduled_outcome = Some(done);
     }
 
-    pub fn take_scheduled_outcome(&mut self, ticket: Ticket) -> Option<OpOutput> {
+    pub(crate) fn take_scheduled_outcome(&mut self, ticket: Ticket) -> Option<OpOutput> {
         self.slot_mut(ticket)?.scheduled_outcome.take()
     }
 
@@ -240,7 +240,7 @@ impl RequestTable {
         Some(freed)
     }
 
-    pub fn free_all_of_host(&mut self, host: usize) {
+    pub(crate) fn free_all_of_host(&mut self, host: usize) {
         for (index, slot) in self.slots.iter_mut().enumerate() {
             if slot.host == host && !matches!(slot.state, RequestState::Free) {
                 slot.abandon();

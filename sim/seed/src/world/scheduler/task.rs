@@ -67,18 +67,18 @@ impl Task {
         self.done
     }
 
-    pub fn take_future(&mut self) -> Option<TaskFuture> {
+    pub(crate) fn take_future(&mut self) -> Option<TaskFuture> {
         self.future.take()
     }
 
     /// Takes back the future after a poll that returned `Pending`.
-    pub fn restore_future(&mut self, body: TaskFuture) {
+    pub(crate) fn restore_future(&mut self, body: TaskFuture) {
         self.future = Some(body);
     }
 
     /// Counts a poll. Returns the number of polls in this virtual second.
     #[inline]
-    pub fn count_poll(&mut self, now: Time) -> u64 {
+    pub(crate) fn count_poll(&mut self, now: Time) -> u64 {
         let second = now / 1_000_000_000;
         if self.last_poll_second != second {
             self.last_poll_second = second;
@@ -89,11 +89,11 @@ impl Task {
     }
 
     /// Makes the next poll panic, on behalf of a planned fault.
-    pub fn inject_panic(&mut self, plan_entry: usize) {
+    pub(crate) fn inject_panic(&mut self, plan_entry: usize) {
         self.panic_plan_entry = Some(plan_entry);
     }
 
-    pub fn take_injected_panic(&mut self) -> Option<usize> {
+    pub(crate) fn take_injected_panic(&mut self) -> Option<usize> {
         self.panic_plan_entry.take()
     }
 

@@ -131,7 +131,7 @@ impl HostDisk {
     }
 
     /// The file system, if a program has formatted the disk.
-    pub fn linux_file_system(&self) -> Option<SharedFileSystem> {
+    pub(crate) fn linux_file_system(&self) -> Option<SharedFileSystem> {
         self.has_linux_tree.then(|| self.shared.clone())
     }
 
@@ -174,7 +174,7 @@ impl HostDisk {
     }
 
     /// The bytes that were written under a class, over all boots.
-    pub fn bytes_written(&self, class: &str) -> u64 {
+    pub(crate) fn bytes_written(&self, class: &str) -> u64 {
         self.bytes_written_by_class.get(class).copied().unwrap_or(0)
     }
 
@@ -200,11 +200,11 @@ impl HostDisk {
     }
 
     /// The write has succeeded, so it excuses no exit.
-    pub fn count_write_without_space(&self, env: &mut Env) {
+    pub(crate) fn count_write_without_space(&self, env: &mut Env) {
         env.faults.count_effect(self.capacity_limits.latest_plan_entry());
     }
 
-    pub fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
+    pub(crate) fn count_failed_write(&self, env: &mut Env, kind: ErrorKind) {
         if kind != ErrorKind::StorageFull {
             return;
         }
@@ -217,7 +217,7 @@ impl HostDisk {
 
     /// Counts a query of the free space as an effect of `disk_full`, if space is low. A node may
     /// then stop writing, or exit, before any write fails.
-    pub fn count_space_query(&self, env: &mut Env) {
+    pub(crate) fn count_space_query(&self, env: &mut Env) {
         let capacity = self.capacity_bytes();
         if self.files().free_bytes() < (capacity / 2).max(LOW_SPACE_BYTES) {
             self.count_failed_write(env, ErrorKind::StorageFull);

@@ -151,12 +151,12 @@ impl IoFaults {
         index.map(|index| self.faults.remove(index)).is_some()
     }
 
-    pub fn fakes_file_fsyncs(&self) -> bool {
+    pub(crate) fn fakes_file_fsyncs(&self) -> bool {
         self.faults.iter().any(|fault| matches!(fault.kind, IoEffect::FsyncLies(_)))
     }
 
     /// The plan entry that makes directory fsyncs report success without an effect.
-    pub fn fault_faking_dir_fsyncs(&self) -> Option<usize> {
+    pub(crate) fn fault_faking_dir_fsyncs(&self) -> Option<usize> {
         self.faults.iter().find(|fault| fault.kind.fakes_dir_fsync()).map(|fault| fault.plan_entry)
     }
 
@@ -227,7 +227,7 @@ impl IoFaults {
     }
 
     /// Decides whether a write that was just made is lost or misdirected.
-    pub fn sample_stray_write(
+    pub(crate) fn sample_stray_write(
         &mut self,
         env: &mut Env,
         file: FileNo,
@@ -248,7 +248,7 @@ impl IoFaults {
 
     /// Decides the outcome of a sync that the device has finished. A lie is an effect only if a caller
     /// waits for the sync (`is_awaited`).
-    pub fn sample_fsync_fate(
+    pub(crate) fn sample_fsync_fate(
         &mut self,
         env: &mut Env,
         file: FileNo,
@@ -286,7 +286,7 @@ impl IoFaults {
     }
 
     /// The outcome of a sync that cannot fail. It can still be faked.
-    pub fn infallible_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
+    pub(crate) fn infallible_sync_fate(&self, env: &Env, path: impl Fn() -> String) -> FsyncFate {
         let lie = |fault: &IoFault| match fault.kind {
             IoEffect::FsyncLies(delay) if has_prefix(&path(), &fault.path_prefix) => {
                 Some(FsyncFate::lie(env, delay))
@@ -302,20 +302,20 @@ impl IoFaults {
 
     /// Returns how many of `n` directory operations survive a power loss, or `None` if no
     /// `DirOpsLost` fault is active.
-    pub fn sample_dir_ops_kept(&mut self, n: u64) -> Option<u64> {
+    pub(crate) fn sample_dir_ops_kept(&mut self, n: u64) -> Option<u64> {
         Some(self.dir_ops_fault()?.rng.below(n.max(1)))
     }
 
     /// Counts the directory operations that a power loss has undone as effects of the `DirOpsLost`
     /// fault.
-    pub fn count_lost_dir_ops(&mut self, env: &mut Env, count: u64) {
+    pub(crate) fn count_lost_dir_ops(&mut self, env: &mut Env, count: u64) {
         if let Some(fault) = self.dir_ops_fault() {
             env.faults.add_effects(fault.plan_entry, count);
         }
     }
 
     /// Returns the duration of a device job that would take `demand_ns` without faults.
-    pub fn apply_slowdown(&mut self, env: &mut Env, demand_ns: Time) -> Time {
+    pub(crate) fn apply_slowdown(&mut self, env: &mut Env, demand_ns: Time) -> Time {
         let mut worst = (1, None);
         for fault in &mut self.faults {
             let factor = fault.slowdown_at(env.now());

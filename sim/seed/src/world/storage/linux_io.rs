@@ -19,7 +19,7 @@ const IO_CLASS: IoClass = IoClass("program");
 
 impl Storage {
     /// Accounts for a write that has been made to the cache.
-    pub fn submit_inode_write(
+    pub(crate) fn submit_inode_write(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -47,7 +47,7 @@ impl Storage {
     }
 
     /// Takes the time of a read. It fails if a fault has made the range unreadable.
-    pub fn submit_inode_read(
+    pub(crate) fn submit_inode_read(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -78,7 +78,12 @@ impl Storage {
     }
 
     /// Starts a sync that a program waits for. The program learns of a failure from the file.
-    pub fn submit_linux_sync(&mut self, env: &mut Env, host: usize, scope: SyncScope) -> Ticket {
+    pub(crate) fn submit_linux_sync(
+        &mut self,
+        env: &mut Env,
+        host: usize,
+        scope: SyncScope,
+    ) -> Ticket {
         let disk = &mut self.disks[host];
         let files = disk.files();
         let pending = persistence(&files);

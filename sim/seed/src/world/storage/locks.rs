@@ -16,7 +16,7 @@ fn lock_key(host: usize, path: &str) -> (Option<usize>, String) {
 }
 
 impl FileLocks {
-    pub fn check_unlocked(&self, host: usize, path: &str) -> Result<()> {
+    pub(crate) fn check_unlocked(&self, host: usize, path: &str) -> Result<()> {
         if self.0.contains_key(&lock_key(host, path)) {
             return Err(Error::new(ErrorKind::ResourceBusy, format!("`{path}` is locked")));
         }
@@ -33,7 +33,7 @@ impl FileLocks {
         }
     }
 
-    pub fn unlock_all(&mut self, host: usize) {
+    pub(crate) fn unlock_all(&mut self, host: usize) {
         self.0.retain(|_, holder| holder.0 != host);
     }
 }

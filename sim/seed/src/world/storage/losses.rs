@@ -25,12 +25,12 @@ impl DiskLosses {
     }
 
     /// Whether durable bytes or directory entries are lost without a trace.
-    pub fn has_silent_loss(&self) -> bool {
+    pub(crate) fn has_silent_loss(&self) -> bool {
         self.lost_silently
     }
 
     /// Whether the node may refuse to serve from this disk.
-    pub fn may_refuse_to_serve(&self) -> bool {
+    pub(crate) fn may_refuse_to_serve(&self) -> bool {
         self.has_read_corrupt_data || self.has_missing_data
     }
 

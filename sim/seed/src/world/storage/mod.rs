@@ -92,12 +92,12 @@ impl Storage {
     }
 
     /// The hosts that use the disk of `host`, in order.
-    pub fn hosts_on_disk_of(&self, host: usize) -> Vec<usize> {
+    pub(crate) fn hosts_on_disk_of(&self, host: usize) -> Vec<usize> {
         self.disks.users_of(host)
     }
 
     /// The first of those. Reports know the disk by its name.
-    pub fn disk_owner_of(&self, host: usize) -> usize {
+    pub(crate) fn disk_owner_of(&self, host: usize) -> usize {
         self.disks.owner_of(host)
     }
 
@@ -105,12 +105,12 @@ impl Storage {
         &self.disks[host]
     }
 
-    pub fn disk_mut(&mut self, host: usize) -> &mut HostDisk {
+    pub(crate) fn disk_mut(&mut self, host: usize) -> &mut HostDisk {
         &mut self.disks[host]
     }
 
     /// The host's first device, which is the one that faults stall and slow.
-    pub fn first_device_mut(&mut self, host: usize) -> &mut BlockDevice {
+    pub(crate) fn first_device_mut(&mut self, host: usize) -> &mut BlockDevice {
         let device = self.device_table.first_device(host);
         &mut self.device_table[device]
     }
@@ -286,7 +286,7 @@ impl Storage {
     }
 
     /// Undoes one [`BlockDevice::stall`] of the host's first device.
-    pub fn unstall(&mut self, env: &mut Env, host: usize) {
+    pub(crate) fn unstall(&mut self, env: &mut Env, host: usize) {
         if self.first_device_mut(host).unstall(env, host) {
             self.advance_device(env, self.device_table.first_device(host));
         }
@@ -294,7 +294,7 @@ impl Storage {
 
     /// Sets a plan entry's slowdown factor for the host's first device, or removes it if `factor`
     /// is `None`.
-    pub fn set_slowdown(
+    pub(crate) fn set_slowdown(
         &mut self,
         env: &mut Env,
         host: usize,

@@ -90,7 +90,7 @@ impl Storage {
 
 /// The operations that take time.
 impl Storage {
-    pub fn submit_append(
+    pub(crate) fn submit_append(
         &mut self,
         env: &mut Env,
         host: usize,
@@ -215,7 +215,7 @@ impl Storage {
         self.submit_sync(env, host, class.0, sync)
     }
 
-    pub fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
+    pub(crate) fn submit_dir_fsync(&mut self, env: &mut Env, host: usize) -> Ticket {
         let sync = AwaitedSync {
             scope: SyncScope::Directory(ROOT),
             bytes: 0,

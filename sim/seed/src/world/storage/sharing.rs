@@ -38,7 +38,7 @@ impl Disks {
     }
 
     /// In order, and with `host` itself.
-    pub fn users_of(&self, host: usize) -> Vec<usize> {
+    pub(crate) fn users_of(&self, host: usize) -> Vec<usize> {
         (0..self.owners.len()).filter(|other| self.owners[*other] == self.owners[host]).collect()
     }
 

@@ -70,7 +70,7 @@ impl HostDisk {
 
     /// The message may acknowledge the pending change.
     #[cold]
-    pub fn visit_send_site(&self, env: &mut Env, host: usize, to_host: usize) {
+    pub(crate) fn visit_send_site(&self, env: &mut Env, host: usize, to_host: usize) {
         let Some((verb, path)) = self.files().newest_pending_change() else { return };
         let receiver = if env.hosts.is_node(to_host) { "a server" } else { "a client" };
         let visit = Visit { has_unsynced: true, ..Visit::new(host, SiteKind::Send) };

@@ -58,7 +58,7 @@ impl DeviceTable {
     }
 
     /// Records the device of a file that was opened as `path`.
-    pub fn assign_device(&mut self, env: &mut Env, host: usize, path: &str, file: FileNo) {
+    pub(crate) fn assign_device(&mut self, env: &mut Env, host: usize, path: &str, file: FileNo) {
         let Some(volume) = volume_of(path) else { return };
         let device =
             self.additional_devices.entry((host, volume.to_string())).or_insert_with(|| {
@@ -74,16 +74,16 @@ impl DeviceTable {
         self.first_devices[host] = self.first_devices[owner];
     }
 
-    pub fn first_device(&self, host: usize) -> usize {
+    pub(crate) fn first_device(&self, host: usize) -> usize {
         self.first_devices[host]
     }
 
     /// Returns the device that holds a file. The directory (file 0) is on the first device.
-    pub fn device_of_file(&self, host: usize, file: FileNo) -> usize {
+    pub(crate) fn device_of_file(&self, host: usize, file: FileNo) -> usize {
         self.device_by_file.get(&(host, file)).copied().unwrap_or(self.first_devices[host])
     }
 
-    pub fn devices_of_host(&self, host: usize) -> BTreeSet<usize> {
+    pub(crate) fn devices_of_host(&self, host: usize) -> BTreeSet<usize> {
         let additional =
             self.additional_devices.range((host, String::new())..(host + 1, String::new()));
         additional.map(|(_, device)| *device).chain([self.first_devices[host]]).collect()

@@ -110,7 +110,7 @@ pub(crate) fn images_and_executables_hash(scenario: &Scenario) -> Option<String>
     (!ids.is_empty()).then(|| short_hash(Vec::from_iter(ids).join("\n").as_bytes()))
 }
 
-pub fn external_programs_hash(scenario: &Scenario) -> Option<String> {
+pub(crate) fn external_programs_hash(scenario: &Scenario) -> Option<String> {
     let nodes = program_nodes(scenario);
     let lines: Vec<&str> = nodes.iter().flat_map(|node| node.service.command_lines()).collect();
     let mut hashes = command_hashes(&node_settings(scenario), &lines);

@@ -26,7 +26,7 @@ fn name_of(files: &SharedFileSystem, file: FileNo) -> String {
 /// Beginning and ending faults.
 impl HostDisk {
     /// Leaves room for only `room` more bytes.
-    pub fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
+    pub(crate) fn limit_free_space(&mut self, plan_entry: usize, room: Size) {
         let used_bytes = self.files().used_bytes();
         self.capacity_limits.put(plan_entry, used_bytes.saturating_add(room.0));
         self.apply_capacity_limits();
@@ -36,7 +36,7 @@ impl HostDisk {
         self.limits_that_excuse_exits.put(plan_entry, ());
     }
 
-    pub fn announce_restart(&mut self, plan_entry: usize) {
+    pub(crate) fn announce_restart(&mut self, plan_entry: usize) {
         self.limits_with_restart.put(plan_entry, ());
     }
 
@@ -44,11 +44,11 @@ impl HostDisk {
         self.limits_with_copy_on_write.put(plan_entry, ());
     }
 
-    pub fn is_full_until_restart(&self) -> bool {
+    pub(crate) fn is_full_until_restart(&self) -> bool {
         self.limits_with_restart.latest_plan_entry().is_some()
     }
 
-    pub fn lift_space_limit(&mut self, plan_entry: usize) {
+    pub(crate) fn lift_space_limit(&mut self, plan_entry: usize) {
         self.limits_with_restart.take(plan_entry);
         self.limits_with_copy_on_write.take(plan_entry);
         self.limits_that_excuse_exits.take(plan_entry);
@@ -62,7 +62,7 @@ impl HostDisk {
 
     /// Injects `kind` into operations on paths that begin with `prefix`. `key` is the key of the
     /// fault's random streams.
-    pub fn begin_io_fault(
+    pub(crate) fn begin_io_fault(
         &mut self,
         env: &Env,
         plan_entry: usize,
@@ -75,7 +75,7 @@ impl HostDisk {
 
     /// Ends a fault. Data whose fsync was faked becomes durable, unless another fault still fakes
     /// fsyncs.
-    pub fn end_io_fault(&mut self, plan_entry: usize) {
+    pub(crate) fn end_io_fault(&mut self, plan_entry: usize) {
         if !self.io_faults.end(plan_entry) {
             return;
         }
@@ -86,30 +86,30 @@ impl HostDisk {
         }
     }
 
-    pub fn mark_wipe_active(&mut self, plan_entry: usize) {
+    pub(crate) fn mark_wipe_active(&mut self, plan_entry: usize) {
         self.active_wipes.put(plan_entry, ());
     }
 
     /// Ends a wipe. Returns whether the plan entry had wiped this disk.
-    pub fn clear_active_wipe(&mut self, plan_entry: usize) -> bool {
+    pub(crate) fn clear_active_wipe(&mut self, plan_entry: usize) -> bool {
         self.active_wipes.take(plan_entry).is_some()
     }
 
-    pub fn save_pre_fault_copy(&mut self, plan_entry: usize) {
+    pub(crate) fn save_pre_fault_copy(&mut self, plan_entry: usize) {
         let mut files = self.files().durable_copy();
         files.reveal_damage(DamageOnset::PowerLoss);
         let image = DiskImage { files, has_linux_tree: self.has_linux_tree };
         self.pre_fault_copies.push((plan_entry, image));
     }
 
-    pub fn take_pre_fault_copy(&mut self, plan_entry: usize) -> Option<DiskImage> {
+    pub(crate) fn take_pre_fault_copy(&mut self, plan_entry: usize) -> Option<DiskImage> {
         let index = self.pre_fault_copies.iter().position(|(owner, _)| *owner == plan_entry)?;
         Some(self.pre_fault_copies.remove(index).1)
     }
 
     /// Returns the files under `prefix` that have corruptible sectors, each with the number of such
     /// sectors.
-    pub fn corruptible_files(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
+    pub(crate) fn corruptible_files(&self, prefix: &str, exclude_tail: bool) -> Vec<(FileNo, u64)> {
         let files = self.files();
         let sectors = |file| (file, files.corruptible_len(file, exclude_tail) / SECTOR_BYTES);
         let all = files.tree().files_with_prefix(prefix).into_iter().map(sectors);
@@ -118,7 +118,7 @@ impl HostDisk {
 
     /// Picks `count` random sectors from the result of [`HostDisk::corruptible_files`], and
     /// makes them unreadable or flips bits in them.
-    pub fn corrupt_random_sectors(
+    pub(crate) fn corrupt_random_sectors(
         &mut self,
         env: &mut Env,
         candidates: &[(FileNo, u64)],

@@ -201,7 +201,7 @@ impl HostDisk {
         // Only surviving data can be torn.
         let keeps_all = spec.tearing.is_some() && rng.below(4) != 0;
         let scattered = if keeps_all { Loss::default() } else { pending.sample_loss(&mut rng) };
-        // The scattered loss stays a candidate, because it is the one in the plans of fc6327ef.
+        // The scattered loss stays a candidate, because stored plans replay it.
         let mut samples = vec![scattered];
         let mut rng =
             env.rng_streams.stream("crash state", host_key, hash_pair(key, spec.stream_key));
