@@ -6,7 +6,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use filesystem::Loss;
 use filesystem::crash::{Explanation, Probe, RecordedPowerLoss, Reducer};
@@ -24,9 +23,6 @@ use seed::run::{Hooks, Options, RunError, run_seed};
 use seed::scenario::Scenario;
 
 use crate::investigation::with_only_faults;
-
-/// The wall-clock time after which [`add_power_loss_note`] cancels its replays.
-pub(crate) const REDUCTION_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The number of other continuations that test whether a Rust node's loss is the cause. Without the
 /// loss, none may fail.

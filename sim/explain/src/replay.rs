@@ -73,17 +73,8 @@ pub struct SavedPlan {
 
 /// Writes the smallest plan of a seed that was shrunk under `overrides`. It goes to `directory` if
 /// given, or else to the saved plans of the project at `root`.
+/// With `elsewhere`, a plan that would replace another goes there instead.
 pub fn save_shrunk_plan(
-    root: &Path,
-    directory: Option<&Path>,
-    overrides: &RunOverrides,
-    result: &ShrinkResult,
-) -> Result<SavedPlan, Error> {
-    save_plan_or_divert(root, directory, None, overrides, result)
-}
-
-/// Like [`save_shrunk_plan`]. With `elsewhere`, a plan that would replace another goes there instead.
-pub fn save_plan_or_divert(
     root: &Path,
     directory: Option<&Path>,
     elsewhere: Option<&Path>,

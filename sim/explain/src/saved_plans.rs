@@ -43,7 +43,7 @@ use runner::error::{Error, worst_exit_code};
 use runner::external_programs::{has_external_programs, support};
 use runner::files::{sanitise_file_name, write_atomically};
 use runner::origin::{INPUTS_KEY, RunProvenance};
-use runner::parallel::{jobs_or_cpu_count, run_until};
+use runner::parallel::run_until;
 use runner::seeds::Shard;
 use runner::session::{Session, save_costs_of_run};
 use seed::history::Trace;
@@ -130,25 +130,8 @@ pub struct PlanReplayReport {
     pub search: Option<SearchReport>,
 }
 
-/// Replays the saved plans of a scenario, in file name order. If `renew` is set, updates the
-/// envelope of those that still reproduce.
+/// Replays the saved plans of a scenario, in file name order.
 pub fn replay_saved_plans(
-    session: &Session,
-    scenario_name: &str,
-    scenario: &Scenario,
-    renew: bool,
-) -> Result<Vec<PlanReplayReport>, Error> {
-    let settings = PlanReplaySettings::new(Duration::MAX, jobs_or_cpu_count(None), None);
-    replay_saved_plans_with(
-        session,
-        scenario_name,
-        scenario,
-        PlanReplaySettings { renews: renew, ..settings },
-    )
-}
-
-/// Like [`replay_saved_plans`], with the settings of a sweep.
-pub fn replay_saved_plans_with(
     session: &Session,
     scenario_name: &str,
     scenario: &Scenario,

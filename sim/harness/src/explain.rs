@@ -84,7 +84,8 @@ impl Test {
     fn save_plan(&self, result: &ShrinkResult) -> Result<PathBuf, Error> {
         // The plan has the aimed faults, so it needs no overrides.
         let directory = &self.invocation.directory;
-        let saved = save_shrunk_plan(directory, Some(directory), &RunOverrides::default(), result)?;
+        let saved =
+            save_shrunk_plan(directory, Some(directory), None, &RunOverrides::default(), result)?;
         Ok(directory.join(saved.path))
     }
 

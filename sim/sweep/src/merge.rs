@@ -13,7 +13,7 @@ mod layout;
 mod lines;
 mod shards;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use explain::saved_plans::{self, PlanReplaySettings};
@@ -113,12 +113,8 @@ impl Merge {
         if build_mismatch.is_none() {
             let settings =
                 PlanReplaySettings::new(workers.timeout_for(scenario), workers.jobs, Some(&tally));
-            replayed_plans = saved_plans::replay_saved_plans_with(
-                session,
-                &run_spec.scenario,
-                scenario,
-                settings,
-            )?;
+            replayed_plans =
+                saved_plans::replay_saved_plans(session, &run_spec.scenario, scenario, settings)?;
             let examiner = Examiner {
                 session,
                 loaded_spec: &loaded,

@@ -179,7 +179,7 @@ impl<'a> Sweep<'a> {
         let (replayed_plans, provenance) = match &build_mismatch {
             Some(other) => (Vec::new(), other.stored_origin.clone()),
             None => (
-                saved_plans::replay_saved_plans_with(
+                saved_plans::replay_saved_plans(
                     session,
                     name_or_path,
                     scenario,

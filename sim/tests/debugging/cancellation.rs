@@ -252,6 +252,9 @@ fn one_replay_rules_out_all_power_losses_as_the_cause_of_a_hang() {
     let mut run = subject.run(Cancellation::default()).unwrap();
     assert!(run.exit_code() == 2 && run.first_lossy_power_loss_at.is_some());
     let boots_per_run = BOOT_COUNT.swap(0, SeqCst);
-    add_power_loss_note(&subject.session, &subject.scenario, &Options::seed(0), &mut run).unwrap();
+    add_power_loss_note(&subject.session, &subject.scenario, &Options::seed(0), &mut run, &|| {
+        false
+    })
+    .unwrap();
     assert_eq!(BOOT_COUNT.load(SeqCst), boots_per_run);
 }

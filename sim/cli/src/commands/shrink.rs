@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use explain::replay::save_plan_or_divert;
+use explain::replay::save_shrunk_plan;
 use explain::shrink::{FailureIdentity, ShrinkBudget, ShrinkResult, Shrinker};
 use interrupt::InterruptHandler;
 use report::run::text::RunReport;
@@ -146,7 +146,7 @@ impl ShrinkResultWriter {
     fn save_and_print(&self, result: &ShrinkResult, is_interrupted: bool) -> Result<(), Error> {
         let digest = &result.smallest_case.digest;
         let costs = save_costs_in(&self.costs_directory, &result.scenario, result.seed, digest)?;
-        let saved = save_plan_or_divert(
+        let saved = save_shrunk_plan(
             &self.project_root,
             self.plan_directory.as_deref(),
             is_interrupted.then_some(&self.interrupted_directory),

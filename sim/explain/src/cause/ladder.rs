@@ -16,7 +16,6 @@
 //! Sources: statistical fault localisation; Antithesis' bug likelihood.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use runner::branch::Branch;
 use runner::parallel::{ShouldStopFn, parallel_map, run_until};
