@@ -93,13 +93,11 @@ pub fn is_placeholder(body: &[u8]) -> bool {
 }
 
 /// Returns a row's real contents at the default size: key, text, integer and timestamp.
-#[cfg(test)]
-fn row_contents(row: u64) -> Vec<u8> {
+pub fn row_contents(row: u64) -> Vec<u8> {
     row_contents_sized(row, ROW_BYTES)
 }
 
 /// Returns a row's real contents, with the text sized so that the row is `row_bytes` long.
-#[cfg(test)]
 pub fn row_contents_sized(row: u64, row_bytes: u64) -> Vec<u8> {
     // The other fields take at most 76 bytes.
     let text = "A".repeat(row_bytes.saturating_sub(76) as usize);

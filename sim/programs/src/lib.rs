@@ -100,7 +100,7 @@ pub use net::contacts::{ServerContacts, ServerWait};
 pub use node::node_with_controller;
 pub use node::{
     Config, FileSystemSettings, Journal, NodeSettings, Readiness, RoleSettings, ServiceSettings,
-    initial_file_contents, node, node_in_project, validate_node_settings,
+    initial_file_contents, node, validate_node_settings,
 };
 pub use syscall::table::markdown as syscall_table;
 pub use test_commands::{CommandEnd, TEMPLATES_DIRECTORY, TestCommand, template_files};

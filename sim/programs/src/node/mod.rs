@@ -36,22 +36,12 @@ const PRE_START_RUN: u64 = 2;
 /// A program that fails this soon after its first start may not be installed properly.
 const STARTUP_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// Runs the command until it exits. A non-zero exit code is an error, unless the host was shutting
-/// down.
-pub async fn node(host: Host, config: Config, members: Members) -> io::Result<()> {
-    node_in_project(host, NodeSettings { config, ..NodeSettings::default() }, members).await
-}
-
-/// Like [`node`], with all settings.
-pub async fn node_in_project(
-    host: Host,
-    settings: NodeSettings,
-    members: Members,
-) -> io::Result<()> {
+/// The node `program`: runs the command of its settings on the host.
+pub async fn node(host: Host, settings: NodeSettings, members: Members) -> io::Result<()> {
     boot(host, settings, members, None).await
 }
 
-/// Like [`node_in_project`], for a server that talks to `controller`.
+/// Like [`node`], for a server that talks to `controller`.
 pub async fn node_with_controller(
     host: Host,
     settings: NodeSettings,

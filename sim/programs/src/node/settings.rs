@@ -331,18 +331,7 @@ impl Settings for NodeSettings {
     }
 }
 
-impl Config {
-    /// Checks that each command can run, that the sources in `files` exist, and that `folder` is
-    /// absolute.
-    pub fn validate(config: &Config) -> Result<(), Invalid> {
-        Ok(validate_node_settings(&NodeSettings {
-            config: config.clone(),
-            ..NodeSettings::default()
-        })?)
-    }
-}
-
-/// Like [`Config::validate`], for all settings.
+/// Checks that each command can run, that the sources in `files` exist, and that `folder` is absolute.
 pub fn validate_node_settings(settings: &NodeSettings) -> Result<(), String> {
     let NodeSettings { config, project, file_system, service, roles, supervision, .. } = settings;
     supervision.validate()?;

@@ -40,7 +40,7 @@ pub fn node() -> Definition<BootFn> {
             ReadinessEvent::WORDS,
         ],
         programs::validate_node_settings,
-        programs::node_in_project,
+        programs::node,
     )
     .with_default_checks(&["linearizable"])
     .with_default_duration_jitter("25%")
