@@ -1,5 +1,5 @@
 //! The structure that `sim/docs/architecture.md` describes: which crate may depend on which, that
-//! the kernel does not print, and which modules import each other in a cycle.
+//! the crates which run seeds do not print, and which modules import each other in a cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,42 +9,97 @@ use crate::project::tidy::files_with_extension;
 
 const PROJECT_ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Dependencies that only some crates may have, and the directories of those crates.
+/// Dependencies that only some crates may have, and the directories of those crates. A directory
+/// that ends with `*` stands for every directory that starts with the text before it.
 const ALLOWED_DEPENDENTS: &[(&[&str], &[&str])] = &[
-    (&["madsim"], &["sim/seed", "sim/tokio"]),
+    // Only its own system knows a node.
+    (&["raft-driver"], &["nodes/*", "sim/systems/raft", "sim/systems/store", "sim/systems/grid"]),
+    (&["elector"], &["sim/systems/raft"]),
+    (&["store"], &["nodes", "sim/systems/store"]),
+    (&["broker"], &["nodes", "sim/systems/broker"]),
+    (&["grid"], &["sim/systems/grid"]),
+    // Only the lists know a system, except that other systems build on Raft's checks.
     (
-        &["seed"],
+        &["raft-system"],
         &[
-            "sim/runner",
+            "sim/systems/store",
+            "sim/systems/broker",
+            "sim/systems/grid",
             "sim/checks",
-            "workloads",
-            "faults",
             "sim/catalog",
-            "sim/harness",
-            "sim/tokio",
         ],
     ),
-    (&["filesystem"], &["sim/seed", "sim/images", "sim/programs", "sim/runner", "sim/tokio"]),
+    (
+        &["store-system", "broker-system", "grid-system"],
+        &["sim/checks", "workloads", "sim/catalog"],
+    ),
+    (&["program-system"], &["workloads", "sim/catalog"]),
+    (&["program-checks"], &["sim/checks"]),
+    (&["generic-checks"], &["sim/systems/*", "sim/checks"]),
+    (&["generic-workloads"], &["sim/systems/*", "workloads"]),
+    (&["checks", "workloads", "faults"], &["sim/catalog", "sim/harness"]),
+    // A test that runs in process builds none of these. `harness` needs a feature for `programs`.
     (
         &["programs"],
-        &["sim/runner", "sim/report", "workloads", "sim/catalog", "sim/cli", "sim/harness"],
+        &[
+            "sim/systems/programs",
+            "sim/systems/programs/inputs",
+            "sim/storm",
+            "sim/harness",
+            "sim/cli",
+        ],
     ),
+    (&["program-inputs"], &["sim/systems/programs", "sim/storm", "sim/cli"]),
     (&["images"], &["sim/programs"]),
-    (&["compose"], &["sim/runner"]),
-    (&["runner"], &["sim/kernel", "sim/report", "sim/harness"]),
-    (&["kernel"], &["sim/tune", "sim/reproduce", "sim/cli"]),
-    (&["report"], &["sim/tune", "sim/reproduce", "sim/cli", "sim/harness"]),
-    (&["tune", "reproduce"], &["sim/cli"]),
-    (&["clap"], &["sim/cli", "nodes"]),
+    (&["compose"], &["sim/systems/programs/inputs", "sim/storm"]),
+    (&["study", "interrupt"], &["sim/tune", "sim/reproduce", "sim/cli"]),
+    (&["storm", "histories", "tune", "reproduce"], &["sim/cli"]),
+    // Production code, and the code of a single run, know nothing of the layers above them.
+    (&["seed", "record", "hardware", "performance", "util"], &["sim/*", "faults", "workloads*"]),
     (
-        &["raft-driver", "store", "broker", "grid", "elector"],
-        &["nodes", "sim/checks", "workloads", "sim/catalog"],
+        &["runner"],
+        &[
+            "sim/systems/programs/inputs",
+            "sim/explain",
+            "sim/sweep",
+            "sim/study",
+            "sim/storm",
+            "sim/histories",
+            "sim/report",
+            "sim/interrupt",
+            "sim/tune",
+            "sim/reproduce",
+            "sim/harness",
+            "sim/kernel",
+            "sim/cli",
+        ],
     ),
-    (&["checks", "workloads", "faults"], &["sim/catalog", "sim/harness"]),
+    (
+        &["report"],
+        &[
+            "sim/study",
+            "sim/histories",
+            "sim/interrupt",
+            "sim/tune",
+            "sim/reproduce",
+            "sim/harness",
+            "sim/cli",
+        ],
+    ),
+    (&["madsim"], &["sim/seed", "sim/tokio"]),
+    (&["clap"], &["sim/cli", "nodes"]),
     (&["harness"], &["sim/cli", "sim/tokio"]),
     (&["testkit"], &["sim/harness", "sim/tokio"]),
-    (&["cli", "catalog"], &[]),
+    // These are for programs, such as `wavetank` and the examples.
+    (&["kernel", "cli", "catalog"], &[]),
 ];
+
+fn directory_matches(directory: &Path, pattern: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => directory.to_str().unwrap().starts_with(prefix),
+        None => directory == Path::new(pattern),
+    }
+}
 
 #[test]
 fn crates_depend_downwards_only() {
@@ -72,7 +127,7 @@ fn crates_depend_downwards_only() {
                 .iter()
                 .filter(|(names, _)| is_dependency && names.contains(&name))
             {
-                let allowed = users.iter().any(|user| directory.starts_with(user));
+                let allowed = users.iter().any(|user| directory_matches(directory, user));
                 assert!(allowed, "{} may not depend on {name}", directory.display());
             }
         }
@@ -81,12 +136,19 @@ fn crates_depend_downwards_only() {
 }
 
 #[test]
-fn the_kernel_does_not_print() {
-    for (module, code) in read_crate_modules("sim/runner/src") {
-        // A worker responds to its parent on stdout.
-        let printing = ["println!", "print!", "stderr()", "stdout()"];
-        let found = printing.iter().find(|word| code.contains(**word));
-        assert!(found.is_none() || module == ["worker", "child"], "{module:?} uses {found:?}");
+fn crates_that_run_seeds_do_not_print() {
+    for name in ["runner", "explain", "sweep", "study", "storm"] {
+        let modules = read_crate_modules(&format!("sim/{name}/src"));
+        assert!(!modules.is_empty(), "{name} has no modules");
+        for (module, code) in modules {
+            // A worker responds to its parent on stdout.
+            if name == "runner" && module == ["worker", "child"] {
+                continue;
+            }
+            let printing = ["println!", "print!", "stderr()", "stdout()"];
+            let found = printing.iter().find(|word| code.contains(**word));
+            assert!(found.is_none(), "{module:?} of {name} uses {found:?}");
+        }
     }
 }
 
@@ -141,26 +203,29 @@ type ImportCycle = BTreeSet<String>;
 
 type ModulePath = Vec<String>;
 
-/// Returns the code of a crate's modules by path, without comments, tests and `compat`.
+/// Returns the code of a crate's modules by path, without comments, tests and nested crates.
 fn read_crate_modules(directory: &str) -> BTreeMap<ModulePath, String> {
+    let root = Path::new(PROJECT_ROOT).join(directory);
     let mut modules = BTreeMap::new();
     for file in files_with_extension("rs") {
-        let Ok(inside) = file.strip_prefix(Path::new(PROJECT_ROOT).join(directory)) else {
+        let Ok(inside) = file.strip_prefix(&root) else {
             continue;
         };
+        let mut subdirectories =
+            file.ancestors().skip(1).take_while(|path| *path != root.as_path());
+        if subdirectories.any(|path| path.join("Cargo.toml").exists()) {
+            continue;
+        }
         let mut module: ModulePath =
             inside.with_extension("").iter().map(|part| part.display().to_string()).collect();
         module.retain(|part| part != "mod" && part != "lib");
         let is_test = |part: &String| part.starts_with("tests") || part.ends_with("_tests");
-        if module.iter().any(|part| is_test(part) || part == "compat") {
+        if module.iter().any(is_test) {
             continue;
         }
         let text = fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        // `internal` gathers items from all over its crate, without depending on them.
-        let is_gathered =
-            |line: &str| module == ["internal"] && line.starts_with("pub use crate::");
-        let is_code = |line: &&str| !line.trim_start().starts_with("//") && !is_gathered(line);
+        let is_code = |line: &&str| !line.trim_start().starts_with("//");
         let lines: Vec<&str> = code.lines().filter(is_code).collect();
         modules.insert(module, lines.join("\n"));
     }

@@ -1,5 +1,5 @@
-//! Results that are too slow for a default `sim/regenerate` must record the commit that produced
-//! them and how to regenerate them.
+//! Results that are too slow for a default `sim/regenerate` must record the commit or the version
+//! that produced them, and how to regenerate them.
 
 use std::fs;
 
@@ -16,11 +16,29 @@ fn has_git_commit_line(text: &str) -> bool {
 }
 
 #[test]
+fn each_measured_page_records_its_version_and_command() {
+    for entry in fs::read_dir(project_root().join("results/measured")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_none_or(|extension| extension != "md") {
+            continue;
+        }
+        let text = fs::read_to_string(&path).unwrap();
+        let stamp = text.lines().nth(1).and_then(|line| line.strip_prefix("Measured with "));
+        let is_stamped = stamp.is_some_and(|stamp| {
+            stamp.starts_with(|c: char| c.is_ascii_digit()) && stamp.contains("; renew it ")
+        });
+        assert!(
+            is_stamped,
+            "line 2 of {} must be `Measured with VERSION; renew it ...`",
+            path.display()
+        );
+    }
+}
+
+#[test]
 fn each_long_result_records_its_commit_and_command() {
     let mut unstamped = Vec::new();
-    for (directory, extension) in
-        [("results", ".md"), ("results/measured", ".md"), ("results/studies", ".txt")]
-    {
+    for (directory, extension) in [("results", ".md"), ("results/studies", ".txt")] {
         for entry in fs::read_dir(project_root().join(directory)).unwrap() {
             let file = format!("{directory}/{}", entry.unwrap().file_name().display());
             if !file.ends_with(extension) || file == "results/README.md" {
