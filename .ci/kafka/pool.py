@@ -69,7 +69,7 @@ def prices(measured):
         return (told["thread_us_per_record"] - collected) * records * 1000
 
     full = [told["full_ms"] * 1e6 / max(told["full"], 1) for told in [few, many]]
-    # What lives is reckoned as `workloads/broker/v8.rs` does: so much for each record of a `send`.
+    # What lives is reckoned as `sim/systems/broker/src/workloads/v8.rs` does: so much for each record of a `send`.
     per_mb = max(full[1] - full[0], 0) / (90_000 * 240 / 1e6)
     yield "kafkajs_send", "base", own(one, 1), "One `send`, whatever it holds."
     yield "kafkajs_record", "per_mb", own(few, 1e6), "A million records through `send`, 10,000 at a time."

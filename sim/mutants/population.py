@@ -29,8 +29,8 @@ AREAS = {
 }
 # The nodes that contain each mutated package.
 NODES_BY_PACKAGE = {"raft-driver": ("store", "broker"), "store": ("store",), "broker": ("broker",)}
-# Tests, released aliases, and code that only checks or injected bugs use.
-EXCLUDED_SUFFIXES = ("tests.rs", "/compat.rs", "/audit.rs", "/internal.rs", "/injected_bugs.rs")
+# Tests, and code that only checks or injected bugs use.
+EXCLUDED_SUFFIXES = ("tests.rs", "/audit.rs", "/injected_bugs.rs")
 ORDER_SEED = 1
 # More than a sample needs, because some do not compile.
 CANDIDATES_PER_DRAW = 200
