@@ -92,11 +92,6 @@ pub fn is_placeholder(body: &[u8]) -> bool {
     body.first() == Some(&0)
 }
 
-/// Returns a row's real contents at the default size: key, text, integer and timestamp.
-pub fn row_contents(row: u64) -> Vec<u8> {
-    row_contents_sized(row, ROW_BYTES)
-}
-
 /// Returns a row's real contents, with the text sized so that the row is `row_bytes` long.
 pub fn row_contents_sized(row: u64, row_bytes: u64) -> Vec<u8> {
     // The other fields take at most 76 bytes.
@@ -136,11 +131,6 @@ impl Rows {
             row += read_varint(&mut steps)?;
             Some(row)
         }))
-    }
-
-    /// Returns the rows' concatenated contents at the default row size.
-    pub fn contents(&self) -> Bytes {
-        self.materialise_with_row_size(ROW_BYTES)
     }
 
     /// Returns the rows' concatenated contents at `row_bytes` per row.
@@ -305,7 +295,6 @@ mod tests {
             assert!(row.len() as u64 == size && row.trim_ascii_end().ends_with(b"|9999999999"));
             assert_eq!(infer_row_size(3, &placeholder_body_sized(3, size)), Some(size));
         }
-        assert_eq!(row_contents(7), row_contents_sized(7, ROW_BYTES));
         for (rows, bytes) in [(3, 3_301), (3, 30), (1, 16_001), (0, 1_100), (0, 0)] {
             assert_eq!(infer_row_size(rows, &vec![0; bytes]), None, "{rows} rows in {bytes} bytes");
         }

@@ -396,7 +396,7 @@ mod tests {
         mode: NewOrReplay,
         rows: Rows,
     ) -> PageEffects {
-        let new = store.add_rows(&rows, &rows.contents());
+        let new = store.add_rows(&rows, &rows.materialise_with_row_size(ROW_BYTES));
         let new = new.iter().flat_map(Rows::iter);
         with_pages(region, mode, |pages| new.for_each(|row| store.add_row_to_pages(row, pages)))
     }

@@ -1,7 +1,7 @@
 //! The command line: arguments and dispatch.
 //!
 //! Each command is one file in `commands`, with its clap arguments and a function that returns an
-//! exit code. The function passes the arguments to a library, usually `kernel`, and renders the
+//! exit code. The function passes the arguments to a library, such as `sweep`, and renders the
 //! typed result with `report`. Results go to stdout and diagnostics to stderr.
 //!
 //! # Supported API

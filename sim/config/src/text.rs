@@ -168,6 +168,11 @@ mod tests {
     }
 
     #[test]
+    fn damaged_utf16_keeps_a_mark_of_the_damage() {
+        assert_eq!(read_via_temp_file(b"\xff\xfe\x00\xd8a\0b"), Ok("\u{fffd}a\u{fffd}".into()));
+    }
+
+    #[test]
     fn toml_path_is_recognised_by_extension() {
         assert!(["a.toml", "dir/small.TOML", "x.Toml"].into_iter().all(is_toml));
         assert!(["toml", "a.tom", "a.toml/b", "swarm"].into_iter().all(|word| !is_toml(word)));

@@ -6,6 +6,7 @@
 mod assertion;
 mod corruption;
 pub mod fatal_output;
+mod file_access;
 mod history;
 mod log;
 mod names;
@@ -16,6 +17,7 @@ pub mod terminal;
 
 pub use assertion::{Assertion, AssertionEvent, AssertionKind};
 pub use corruption::reports_corruption;
+pub use file_access::FileAccess;
 pub use history::{HistoryEvent, Request};
 pub use log::{LogLine, LogSink, LogSource};
 pub use names::{signal_name, syscall_name};

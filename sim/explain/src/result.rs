@@ -228,21 +228,20 @@ pub struct BranchTotals {
 impl SeedResult {
     /// The result of a run.
     pub fn of(run: &Outcome) -> SeedResult {
-        let outcome = &run;
         let evidence = &run.evidence;
-        let metrics = || outcome.measures.iter();
+        let metrics = || run.measures.iter();
         let sometimes =
             |(name, count): &(String, u64)| SometimesCount { name: name.clone(), count: *count };
         let counts = evidence.checked_counts.iter();
         let details = SeedDetails {
-            idle: outcome
+            idle: run
                 .idle
                 .iter()
                 .map(|ineffective| IneffectiveFault { fired: None, ..ineffective.clone() })
                 .collect(),
-            watched: outcome.watched,
-            excused: outcome.excused.clone(),
-            charged: outcome.charged.iter().map(ToString::to_string).collect(),
+            watched: run.watched,
+            excused: run.excused.clone(),
+            charged: run.charged.iter().map(ToString::to_string).collect(),
             checked: counts
                 .map(|c| CheckedItemCount { count: c.count, what: c.what.to_string() })
                 .collect(),
@@ -257,28 +256,28 @@ impl SeedResult {
                 death
             }),
             first_failure: evidence.first_failure.clone(),
-            undecided: outcome.undecided.clone(),
+            undecided: run.undecided.clone(),
             mistake: evidence.test_mistake.clone(),
             operations: evidence.violation_operations.clone(),
-            notes: reported_notes(outcome).into_iter().map(SeedNote::of).collect(),
+            notes: reported_notes(run).into_iter().map(SeedNote::of).collect(),
             activity: run.activity,
             syscalls: run.syscalls,
             sites: run.sites.clone(),
         };
         SeedResult {
-            class: outcome.class,
-            violations: outcome.violations.clone(),
-            digest: outcome.digest.clone(),
-            virtual_ns: outcome.virtual_ns,
-            events: outcome.events,
-            polls: outcome.polls,
+            class: run.class,
+            violations: run.violations.clone(),
+            digest: run.digest.clone(),
+            virtual_ns: run.virtual_ns,
+            events: run.events,
+            polls: run.polls,
             measures: metrics().map(|m| (m.name.to_string(), m.number())).collect(),
             units: metrics().map(|m| (m.name.to_string(), m.unit.as_str().to_string())).collect(),
-            sometimes: outcome.sometimes.iter().map(sometimes).collect(),
-            faults: outcome.faults.clone(),
-            shown: outcome.shown.clone(),
+            sometimes: run.sometimes.iter().map(sometimes).collect(),
+            faults: run.faults.clone(),
+            shown: run.shown.clone(),
             details: Some(details),
-            ..SeedResult::empty(&outcome.scenario, outcome.seed, outcome.verdict)
+            ..SeedResult::empty(&run.scenario, run.seed, run.verdict)
         }
     }
 

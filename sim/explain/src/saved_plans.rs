@@ -64,10 +64,10 @@ use crate::shrink::FailureIdentity as Kind;
 const SAVED_PLANS_DIR: &str = "faults/plans";
 /// The source directories that can affect a run.
 #[rustfmt::skip]
-const HASHED_SOURCE_DIRS: [&str; 15] = [
-    "nodes", "workloads", "faults", "sim/host", "sim/judge", "sim/seed", "sim/kernel", "sim/checks",
-    "sim/filesystem", "sim/programs", "sim/catalog", "sim/events", "sim/runner", "sim/images",
-    "sim/compose",
+const HASHED_SOURCE_DIRS: &[&str] = &[
+    "nodes", "workloads", "faults", "sim/catalog", "sim/checks", "sim/compose", "sim/config", "sim/events",
+    "sim/explain", "sim/filesystem", "sim/hardware", "sim/host", "sim/images", "sim/judge", "sim/performance",
+    "sim/programs", "sim/record", "sim/runner", "sim/seed", "sim/systems", "sim/util",
 ];
 /// The maximum number of plans with the same scenario, check and seed.
 const SAME_NAME_PLANS_MAX: u32 = 100;
@@ -614,7 +614,17 @@ mod tests {
         assert!(paths.len() >= 8, "{paths:?}");
         // Those of `Sim` affect only users' tests, which have no plans in this repository.
         let of_sim = ["sim/testkit", "sim/harness", "sim/tokio-macros"];
-        let tools = [&["sim/cli", "sim/report", "sim/tune", "sim/reproduce"][..], &of_sim].concat();
+        let of_many_runs =
+            ["sim/statistics", "sim/storm", "sim/study", "sim/sweep", "sim/tune", "sim/reproduce"];
+        let others = [
+            "sim/cli",
+            "sim/conformance",
+            "sim/histories",
+            "sim/interrupt",
+            "sim/kernel",
+            "sim/report",
+        ];
+        let tools = [&of_sim[..], &of_many_runs, &others].concat();
         for path in paths.iter().filter(|path| !tools.contains(&path.as_str())) {
             assert!(
                 HASHED_SOURCE_DIRS.iter().any(|dir| Path::new(path).starts_with(dir)),

@@ -17,7 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::unit::{Quantiles, Rate, Size};
-use util::{Time, invariant, model_bug};
+use util::{Time, invariant};
 
 use super::files::FileNo;
 use super::transfer_ns;
@@ -146,7 +146,8 @@ impl DirtyPageTracker {
         let Some(state) = self.files.remove(&file) else { return };
         self.files_by_dirty_age.remove(&(state.dirty_since, file));
         self.in_flight_bytes -= state.in_flight_bytes;
-        if !model_bug!("unlink_keeps_dirty_pages") {
+        // Not `model_bug!`, because the tests that inject it are those of `seed`.
+        if util::invariants::SelfCheck::current().injected_bug != Some("unlink_keeps_dirty_pages") {
             self.dirty_and_in_flight_bytes -= state.dirty_bytes + state.in_flight_bytes;
         }
     }

@@ -170,7 +170,7 @@ impl Client {
         launch.record_contacts(contacts);
         launch.set_controller(guest.clone());
         let listener = Arc::new(|_: OutputLine<'_>| false);
-        programs::run_with_listener(host.clone(), launch, listener).await
+        programs::run_program(host.clone(), launch, listener).await
     }
 }
 

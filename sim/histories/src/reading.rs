@@ -192,7 +192,9 @@ impl<'a> HistoryReader<'a> {
                 Err(self.file_error("no history found: no client invokes an operation"))
             }
             Some(recording) => {
-                let report = recording.judge(self.options).map_err(|why| self.file_error(&why))?;
+                let report = recording
+                    .judge(self.options)
+                    .map_err(|why| self.file_error(&why.to_string()))?;
                 self.emit_file_verdict(&report);
                 Ok(())
             }

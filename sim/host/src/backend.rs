@@ -206,7 +206,7 @@ pub enum CloseMode {
     Reader,
 }
 
-/// The implementation of a host. There are two: `real`, and the simulated one in `kernel`.
+/// The implementation of a host. There are two: `real`, and the simulated one in `seed`.
 pub trait Backend: Send + Sync + 'static {
     /// The host's name.
     fn name(&self) -> &str;

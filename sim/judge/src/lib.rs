@@ -44,7 +44,6 @@ pub use history::{Action, Op, Status, Subhistory, prefix};
 pub use judgement::{Decision, Failure, History, HistoryOps, Judgement, Ruling, decide};
 pub use line::parse;
 pub use recorded::error::JudgeError;
-pub use recorded::report::judge_recording;
 
 /// The default search budget, in steps. One step is one visit to the search's event list.
 pub const BUDGET: u64 = 1_000_000_000;

@@ -394,10 +394,7 @@ impl OpInterpreter {
             return Ok(None);
         }
         let position = op.output.as_u64().map(Some);
-        position.ok_or(util::invalid!(
-            "an append must return a non-negative position, not {}",
-            op.output
-        ))
+        position.ok_or(invalid!("an append must return a non-negative position, not {}", op.output))
     }
 
     /// Parses Kafka operations. If keys are topics, each partition name is prefixed with its topic.
@@ -448,7 +445,7 @@ fn parse_kafka_partition(value: &Value) -> Result<String, Invalid> {
 /// Parses a non-negative integer offset.
 fn parse_offset(value: &Value) -> Result<i64, Invalid> {
     let offset = value.as_i64().filter(|offset| *offset >= 0);
-    offset.ok_or(util::invalid!(
+    offset.ok_or(invalid!(
         "invalid offset {value}; expected a non-negative integer, or null for none"
     ))
 }

@@ -11,9 +11,10 @@ pub use seed::Time;
 
 /// A check observes the events of a run, and finds violations or collects metrics.
 pub mod check {
+    pub use performance::series::Quantity;
     pub use seed::check::{
         Check, CheckSettings, CheckView, Conclusion, EventFilter, ExcusedViolations, FinalFault,
-        Finding, LivenessStatus, Measure, MetricUnit, ObservedEvent,
+        Finding, LivenessStatus, Measure, MetricUnit, ObservedEvent, SteadyPeriod,
     };
 }
 
@@ -29,6 +30,8 @@ pub mod evidence {
 
 /// A fault acts on hosts, disks and links.
 pub mod fault {
+    pub use host::simulated::addresses::DnsFault;
+    pub use seed::fault::properties::{Facility, FaultProperties, Onset};
     pub use seed::fault::{
         AfterFailedFsync, CorruptionSpec, DamageOnset, Fault, FaultControl, IoEffect,
         NodeSettingOverrides,
@@ -118,5 +121,6 @@ pub mod sweep {
 
 /// A workload is the clients of a run.
 pub mod workload {
-    pub use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+    pub use seed::service::ProbeStage;
+    pub use seed::workload::{Client, ClientFuture, RetryOverride, Workload, WorkloadRun};
 }

@@ -24,10 +24,10 @@ use crate::machine::Machine;
 use crate::net::{Network, PortHistory};
 use crate::process::{Process, exit, signal, spawn};
 use crate::sched::{BootTime, Clocks, Tasks, turn};
+use crate::test_commands;
 use crate::tracer::{affinity, real_limits};
 use crate::variation::{Installation, PowerCycle};
 use crate::vfs::{TmpfsContents, Vfs};
-use crate::{Program, test_commands};
 
 /// The number of turns that are charged together.
 const TURNS_PER_CHARGE: u64 = 64;
@@ -56,16 +56,7 @@ impl Default for Shutdown {
 
 /// Runs a program until it and all its descendants have exited. Returns the exit code of the first
 /// process, or 128 plus the signal number if a signal killed it.
-pub async fn run(host: Host, program: Program) -> io::Result<i32> {
-    let listener = program
-        .hears
-        .clone()
-        .map(|hears| Arc::new(move |line: OutputLine<'_>| hears(line.text)) as Listener);
-    Ok(supervise(host, Launch::of_program(program)?, listener).await?.status.shell_code())
-}
-
-/// Like [`run`], with a listener that takes the place of [`Program::hears`].
-pub async fn run_with_listener(host: Host, launch: Launch, listener: Listener) -> io::Result<i32> {
+pub async fn run_program(host: Host, launch: Launch, listener: Listener) -> io::Result<i32> {
     Ok(supervise(host, launch, Some(listener)).await?.status.shell_code())
 }
 

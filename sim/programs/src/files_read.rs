@@ -9,28 +9,11 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use events::FileAccess;
+
 /// The most missing names that are recorded for one directory. A program looks up each file that it
 /// creates, and may create any number with random names.
 const MISSING_NAMES_MAX: usize = 1_000;
-
-/// How a program has used a real path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FileAccess {
-    /// It has read the file.
-    Read,
-    /// It has found the path, and may have used its metadata. A link is not followed.
-    Lookup,
-    /// It has looked for the path, which did not exist.
-    FailedLookup,
-    /// It has searched the user's `PATH` for the file name. The parent is the project's directory,
-    /// in which a version manager chooses the executable.
-    Command,
-    /// It has listed the directory.
-    List,
-    /// It may have used any entry of the directory: they were copied to its disk, or there were too
-    /// many lookups to record.
-    AnyEntry,
-}
 
 struct Record {
     /// Strings compare faster than paths.

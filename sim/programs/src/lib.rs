@@ -64,7 +64,7 @@ pub mod inspect;
 mod launch;
 mod machine;
 mod net;
-mod node;
+pub mod node;
 mod process;
 mod quota;
 mod sched;
@@ -77,11 +77,10 @@ mod variation;
 mod vfs;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use host::Members;
 
-pub use boot::{run, run_with_listener};
+pub use boot::run_program;
 pub use controller::Controller;
 pub use debug::{DebugOptions, GdbOptions, GdbStop, GdbTarget, LogLine, LogSink, LogSource};
 pub use events::{
@@ -90,7 +89,7 @@ pub use events::{
 };
 pub use events::{ReplyEvent, ReplyMonitor, ServerProblem, reports_corruption};
 pub use fd::{Listener, OutputLine};
-pub use files_read::{FileAccess, file_accesses_after};
+pub use files_read::file_accesses_after;
 pub use images::{Image, ImageConfig, NodeKind};
 pub use inspect::{Gap, Report, inspect, replay_risks};
 pub use launch::search_path::find_user_command;
@@ -108,10 +107,6 @@ pub use tracer::affinity::declare_only_builtin_code;
 pub use tracer::instructions::cpu_name;
 pub use tracer::preflight::check_machine;
 pub use tracer::real_memory::limit_memory_of_programs;
-
-/// A callback for each line that a program prints. Returns `true` to keep the line out of the
-/// timeline.
-pub type Hears = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// A program to run on a simulated host, with its arguments and environment.
 #[derive(Clone)]
@@ -140,8 +135,6 @@ pub struct Program {
     /// Whether all processes are killed when the first one exits, as for a client command rather
     /// than a service.
     pub ends_with_first: bool,
-    /// Receives the lines that the program prints.
-    pub hears: Option<Hears>,
     /// Distinguishes program runs on the same host, so that each has its own random streams.
     pub run: u64,
 }

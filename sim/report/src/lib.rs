@@ -1,5 +1,5 @@
-//! Renders typed results for users and CI jobs: terminal text, HTML, SVG, Perfetto traces, JUnit
-//! and Markdown. This crate runs no simulations.
+//! Renders typed results for users and CI jobs: terminal text, HTML, SVG, Perfetto traces and
+//! Markdown. This crate runs no simulations.
 //!
 //! Results go to stdout; progress and diagnostics go to stderr. The crate is internal to the
 //! command-line tools, and its API may change in any version.

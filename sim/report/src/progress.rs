@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
+use host::human::format_seconds;
+
 use crate::terminal::{print_stderr, print_stderr_unescaped};
-use crate::text::{count_with_noun, format_seconds, format_thousands};
+use crate::text::{count_with_noun, format_thousands};
 
 /// Whether a progress line is currently on the terminal.
 static IS_PROGRESS_VISIBLE: AtomicBool = AtomicBool::new(false);

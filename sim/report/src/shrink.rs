@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use explain::replay::SavedPlan;
 use explain::shrink::{ClientActivity, FailingRunSize, ShrinkResult};
-use host::human::count_with_noun;
+use host::human::{count_with_noun, format_seconds};
 use runner::error::Error;
 use seed::check::FinalFault;
 use seed::outcome::{FailureClass, Outcome};
@@ -16,7 +16,7 @@ use util::shell::shell_quote;
 use crate::run::labels::HostLabels;
 use crate::run::text::{fault_table_cells, verdict_label};
 use crate::table::{render_table, wrap_text};
-use crate::text::{format_seconds, format_thousands, truncate_with_ellipsis};
+use crate::text::{format_thousands, truncate_with_ellipsis};
 
 /// If a client uses more keys than this, they are counted instead of listed.
 const LISTED_KEYS_MAX: usize = 4;

@@ -58,6 +58,9 @@ pub fn wrap_text(text: &str, indent: usize, width: usize) -> String {
         .initial_indent(&pad)
         .subsequent_indent(&pad)
         .break_words(false)
+        // The defaults depend on the features that any crate of a build enables.
+        .wrap_algorithm(textwrap::WrapAlgorithm::FirstFit)
+        .word_separator(textwrap::WordSeparator::AsciiSpace)
         .word_splitter(textwrap::WordSplitter::NoHyphenation);
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if words.is_empty() { words } else { textwrap::fill(&words, options) + "\n" }

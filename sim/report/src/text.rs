@@ -27,11 +27,6 @@ pub fn humanise_units(text: &str) -> String {
     text.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats nanoseconds as `61.234 s`.
-pub fn format_seconds(ns: u64) -> String {
-    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1_000)
-}
-
 /// Formats nanoseconds as `20.301 305`: seconds, milliseconds and microseconds.
 pub fn format_virtual_time(ns: u64) -> String {
     let us = ns / 1_000;
@@ -86,7 +81,7 @@ mod tests {
         assert_eq!(format_quantity(12_000.0, "bytes"), "12 KB");
         assert_eq!(format_quantity(1_234.4, "1/s"), "1,234/s");
         assert_eq!(format_quantity(27.94, "1/s"), "27.9/s");
-        assert_eq!(format_seconds(61_234_567_890), "61.234 s");
+        assert_eq!(host::human::format_seconds(61_234_567_890), "61.234 s");
         assert_eq!(format_virtual_time(20_301_305_999), "20.301 305");
     }
 }

@@ -19,10 +19,9 @@ pub fn explore(
 ) -> Result<(Outcome, Vec<(Branch, Outcome)>), RunError> {
     let run = |options: &Options| run_seed(scenario, registry, options, Hooks::default());
     let root = run(options)?;
-    let outcome = &root;
     let branches = options.explore.as_ref().map_or(0, |(_, branches)| *branches);
     let mut results = Vec::new();
-    if let Some(at) = outcome.reached_at.filter(|_| !outcome.failed()) {
+    if let Some(at) = root.reached_at.filter(|_| !root.failed()) {
         for number in 1..=branches {
             let branch = Branch { at: at + 1, number };
             let options = Options { branch: Some(branch), explore: None, ..options.clone() };

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use config::doc::TomlDoc;
+use events::FileAccess;
 use host::backend::Attachment;
 use seed::registry::Params;
 use seed::scenario::Scenario;
-use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::library::LoadError;
@@ -56,20 +56,8 @@ pub fn program_hosts(scenario: &Scenario) -> Vec<String> {
     hosts
 }
 
-/// The serializable form of `programs::FileAccess`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Access {
-    Read,
-    Lookup,
-    FailedLookup,
-    Command,
-    List,
-    AnyEntry,
-}
-
 /// Real paths, and how the programs of a run have used them.
-pub type FileAccesses = Vec<(String, Access)>;
+pub type FileAccesses = Vec<(String, FileAccess)>;
 
 /// A position in the list of the accesses that programs have made to real files in this process.
 #[derive(Default)]
@@ -144,7 +132,7 @@ pub trait ProgramSupport: Sync {
         Vec::new()
     }
 
-    /// The executable that the user's `PATH` has for the path of an [`Access::Command`].
+    /// The executable that the user's `PATH` has for the path of an [`FileAccess::Command`].
     fn find_user_command(&self, _: &Path) -> Option<PathBuf> {
         None
     }

@@ -591,12 +591,7 @@ fn resolve_set_key(key: &str, known: &[&str]) -> Result<String, ScenarioError> {
     }
 }
 
-/// Returns the full key that `--set` resolves `key` to, or `None` if it is unknown or ambiguous.
-pub fn full_set_key(scenario: &Scenario, key: &str) -> Option<String> {
-    find_set_key(scenario, key).ok()
-}
-
-/// Like [`full_set_key`], with the reason why there is none.
+/// Returns the full key that `--set` resolves `key` to.
 pub fn find_set_key(scenario: &Scenario, key: &str) -> Result<String, Invalid> {
     let known: Vec<&str> = scenario.effective.iter().map(|e| e.key.as_str()).collect();
     Ok(resolve_set_key(key, &known).map_err(|error| match error {

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
+use events::FileAccess;
 use listing::{Listing, Role};
 use seed::outcome::exit;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use state::Stamp;
 pub(crate) use state::State;
 
 use crate::error::Error;
-use crate::external_programs::{Access, FileAccesses, support};
+use crate::external_programs::{FileAccesses, support};
 use crate::files::write_atomically;
 use crate::hash::short_hash;
 use crate::json;
@@ -48,7 +49,7 @@ pub struct ProgramFiles {
     unclear_entries: BTreeSet<PathBuf>,
     needs_replay: bool,
     /// The paths that were last found unchanged with these stamps, and need not be hashed again.
-    stamps: BTreeMap<(PathBuf, Access), Option<Stamp>>,
+    stamps: BTreeMap<(PathBuf, FileAccess), Option<Stamp>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -57,27 +58,27 @@ struct Stored {
     /// The hash of the host name on which all the states were seen, or else empty.
     #[serde(default)]
     machine: String,
-    files: BTreeMap<Access, BTreeMap<String, State>>,
+    files: BTreeMap<FileAccess, BTreeMap<String, State>>,
     cells: ProgramsByCell,
 }
 
 impl Stored {
-    fn entries(&self) -> impl Iterator<Item = (&Path, Access, &State)> {
+    fn entries(&self) -> impl Iterator<Item = (&Path, FileAccess, &State)> {
         self.files.iter().flat_map(|(access, states)| {
             states.iter().map(|(path, state)| (Path::new(path), *access, state))
         })
     }
 
     /// The entries for single files that can be part of a build.
-    fn build_files(&self) -> impl Iterator<Item = (&Path, Access, &State)> {
+    fn build_files(&self) -> impl Iterator<Item = (&Path, FileAccess, &State)> {
         let is_copied = |path: &Path| {
             let directory = path.parent().and_then(Path::to_str).unwrap_or_default();
-            self.files.get(&Access::AnyEntry).is_some_and(|it| it.contains_key(directory))
+            self.files.get(&FileAccess::AnyEntry).is_some_and(|it| it.contains_key(directory))
         };
         self.entries().filter(move |(path, access, state)| {
             // A copied project, or `ls -l`, may include the file to which the sweep prints.
-            let is_output =
-                listing::looks_like_output(path) && (*access != Access::Read || is_copied(path));
+            let is_output = listing::looks_like_output(path)
+                && (*access != FileAccess::Read || is_copied(path));
             // Any Python outside the simulation may write these. Their sources are listed too.
             let is_bytecode = path.iter().any(|name| name == "__pycache__");
             !matches!(state, State::Names(_)) && !is_output && !is_bytecode
@@ -94,12 +95,12 @@ impl Stored {
             Some(working_directory.iter().chain(relative).collect::<PathBuf>())
         };
         let candidates = || {
-            let read = self.entries().filter(|(_, access, _)| *access == Access::Read);
+            let read = self.entries().filter(|(_, access, _)| *access == FileAccess::Read);
             read.filter_map(|(path, _, state)| Some((moved(path)?, state)))
         };
         let is_checkout = candidates().all(|(path, _)| path.exists())
             || candidates().any(|(path, state)| {
-                *state != State::Absent && State::now(&path, Access::Read) == *state
+                *state != State::Absent && State::now(&path, FileAccess::Read) == *state
             });
         if !is_checkout {
             return;
@@ -122,7 +123,7 @@ impl ProgramFiles {
         let path = dir.join("program_files.json");
         let stored = read_if_exists(&path)?.map(|bytes| {
             // A damaged list vouches for nothing, so it counts as a file that has changed.
-            let files = [(Access::Read, [(path.display().to_string(), State::Unknown)].into())];
+            let files = [(FileAccess::Read, [(path.display().to_string(), State::Unknown)].into())];
             serde_json::from_slice(&bytes)
                 .unwrap_or(Stored { files: files.into(), ..Stored::default() })
         });
@@ -157,11 +158,11 @@ impl ProgramFiles {
     /// [`ProgramFiles::first_changed`], it ignores what only moves seeds, because no run is added.
     pub fn first_of_other_build(&self) -> Option<String> {
         let is_same_machine = self.stored.machine == this_machine();
-        let counts = |path: &Path, access: Access| {
+        let counts = |path: &Path, access: FileAccess| {
             let is_system = SYSTEM_DIRECTORIES.iter().any(|it| path.starts_with(it))
                 && !path.starts_with("/usr/local");
             // Another machine also has other unrelated packages, which a search for a module passes.
-            let is_used = matches!(access, Access::Read | Access::Lookup) && !is_system;
+            let is_used = matches!(access, FileAccess::Read | FileAccess::Lookup) && !is_system;
             is_same_machine || is_used || path.starts_with(&self.stored.working_directory)
         };
         let files = self.stored.build_files().filter(|(path, access, state)| {
@@ -170,7 +171,7 @@ impl ProgramFiles {
         // The envelope covers the directories that are copied.
         let entries = self
             .changed_entries(Role::Input)
-            .filter(|(path, access)| *access == Access::List && counts(path, *access))
+            .filter(|(path, access)| *access == FileAccess::List && counts(path, *access))
             .filter(|(path, _)| !path.iter().any(|name| name == "__pycache__"));
         let mut all = files.map(|(path, access, _)| (path.to_path_buf(), access)).chain(entries);
         all.next().map(|(path, access)| describe(&path, access))
@@ -190,7 +191,7 @@ impl ProgramFiles {
         Ok(())
     }
 
-    pub fn states(&self) -> Vec<(String, Access, State)> {
+    pub fn states(&self) -> Vec<(String, FileAccess, State)> {
         let entries = self.stored.entries();
         entries
             .map(|(path, access, state)| (path.display().to_string(), access, state.clone()))
@@ -217,10 +218,11 @@ impl ProgramFiles {
 
     /// The entries with this `role` that listed directories have gained or lost, with the access to each
     /// directory.
-    fn changed_entries(&self, role: Role) -> impl Iterator<Item = (PathBuf, Access)> {
+    fn changed_entries(&self, role: Role) -> impl Iterator<Item = (PathBuf, FileAccess)> {
         let mut extensions_read = BTreeMap::<&Path, BTreeSet<_>>::new();
         let mut module_directories = BTreeSet::new();
-        for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == Access::Read) {
+        for (path, ..) in self.stored.entries().filter(|(_, access, _)| *access == FileAccess::Read)
+        {
             let directory = path.parent().unwrap_or(path);
             extensions_read.entry(directory).or_default().extend(path.extension());
             if path.extension().is_some_and(|it| it == "py" || it == "pyc") {
@@ -234,7 +236,7 @@ impl ProgramFiles {
                 extensions_read: extensions_read.get(directory).cloned().unwrap_or_default(),
                 has_working_directory: self.is_at_or_above_working_directory(directory),
                 has_modules: module_directories.contains(directory),
-                may_use_any_entry: access == Access::AnyEntry,
+                may_use_any_entry: access == FileAccess::AnyEntry,
             };
             let now = state::names_in(directory, |_| true);
             let changed = before.symmetric_difference(&now).map(|name| directory.join(name));
@@ -270,9 +272,13 @@ impl ProgramFiles {
         let is_unclear =
             |name: &str| Path::new(name).ancestors().any(|it| self.unclear_entries.contains(it));
         if let Some((name, _)) =
-            accesses.iter().find(|(name, it)| *it == Access::Read && is_unclear(name))
+            accesses.iter().find(|(name, it)| *it == FileAccess::Read && is_unclear(name))
         {
-            self.stored.files.entry(Access::Read).or_default().insert(name.clone(), State::Unknown);
+            self.stored
+                .files
+                .entry(FileAccess::Read)
+                .or_default()
+                .insert(name.clone(), State::Unknown);
             self.write()?;
             let why = format!(
                 "contains results from before {name} was added, which the programs read; they \
@@ -288,7 +294,7 @@ impl ProgramFiles {
             let (name, access) = self.within_limit(name, access);
             let path = Path::new(&name);
             // These directories exist in any case, and have other names for another checkout.
-            let is_on_the_way = access == Access::Lookup
+            let is_on_the_way = access == FileAccess::Lookup
                 && (self.is_at_or_above_working_directory(path) || self.results.starts_with(path));
             if is_on_the_way || path.starts_with(&self.results) {
                 continue;
@@ -307,7 +313,7 @@ impl ProgramFiles {
 
     /// Updates the stored listings, so that the same entries need no further replay.
     fn accept_unclear_entries(&mut self) {
-        let Some(listings) = self.stored.files.get_mut(&Access::List) else { return };
+        let Some(listings) = self.stored.files.get_mut(&FileAccess::List) else { return };
         for entry in &self.unclear_entries {
             let directory = entry.parent().unwrap_or(entry).display().to_string();
             let name = entry.file_name().unwrap_or_default().to_string_lossy();
@@ -320,12 +326,12 @@ impl ProgramFiles {
     }
 
     /// Replaces a failed lookup for which there is no room by an access to its directory.
-    fn within_limit(&self, name: String, access: Access) -> (String, Access) {
-        let stored = self.stored.files.get(&access).filter(|_| access == Access::FailedLookup);
+    fn within_limit(&self, name: String, access: FileAccess) -> (String, FileAccess) {
+        let stored = self.stored.files.get(&access).filter(|_| access == FileAccess::FailedLookup);
         let is_full =
             stored.is_some_and(|it| it.len() >= FAILED_LOOKUPS_MAX && !it.contains_key(&name));
         match Path::new(&name).parent().filter(|_| is_full) {
-            Some(directory) => (directory.display().to_string(), Access::AnyEntry),
+            Some(directory) => (directory.display().to_string(), FileAccess::AnyEntry),
             None => (name, access),
         }
     }
@@ -343,7 +349,7 @@ impl ProgramFiles {
             for (access, states) in files {
                 let known = self.stored.files.entry(access).or_default();
                 for (path, state) in states {
-                    if access == Access::Read
+                    if access == FileAccess::Read
                         && known.get(&path).is_some_and(|it| it.is_other_file(&state))
                     {
                         let text = format!(
@@ -394,8 +400,8 @@ fn rebuilt_error(what: &str) -> Error {
     Error::new(exit::VACUOUS, text)
 }
 
-fn describe(path: &Path, access: Access) -> String {
-    match path.file_name().filter(|_| access == Access::Command) {
+fn describe(path: &Path, access: FileAccess) -> String {
+    match path.file_name().filter(|_| access == FileAccess::Command) {
         Some(name) => format!("`{}` on PATH", name.display()),
         None => path.display().to_string(),
     }

@@ -9,5 +9,7 @@ mod pool;
 mod process;
 
 pub use pool::{SeedResponse, TaskSource, WorkerMessage, WorkerPool};
-pub(crate) use process::WORKER_ARGV0;
 pub use process::{WorkerLaunchConfig, WorkerProcess};
+
+/// `argv[0]` of every worker.
+const WORKER_ARGV0: &str = "worker";

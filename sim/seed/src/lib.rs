@@ -1,5 +1,5 @@
 //! Runs one seed: a cluster on madsim, in virtual time. This crate knows no concrete node type.
-//! Work that spans many seeds is in `kernel`, which builds on this crate.
+//! Work that spans many seeds is in `runner` and the crates above it, which build on this crate.
 //!
 //! madsim intercepts libc's clocks, threads and random numbers, and runs the tasks that node code
 //! spawns on it. This crate implements the network, the file system and the timers ([`world`]), as
@@ -7,7 +7,7 @@
 //! history -> verdict.
 //!
 //! Read in this order: `scenario`, `plan`, `run`, `world`, `history`, `check`. The hardware models
-//! are in `model`; they are pure and property-tested.
+//! are in `hardware`; they are pure and property-tested.
 //!
 //! # Example
 //!

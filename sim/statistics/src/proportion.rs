@@ -26,7 +26,9 @@ pub fn fisher_p_value(before: (u64, u64), after: (u64, u64)) -> f64 {
     let trials = before.1.saturating_add(after.1);
     let distribution =
         Hypergeometric::new(trials, hits, after.1).expect("hits are among the trials");
-    after.0.checked_sub(1).map_or(1.0, |fewer| distribution.sf(fewer))
+    let p = after.0.checked_sub(1).map_or(1.0, |fewer| distribution.sf(fewer));
+    // Small samples give exactly 1% or 5%, and rounding errors must not decide such a tie.
+    (p * 1e12).round() / 1e12
 }
 
 #[cfg(test)]
@@ -40,6 +42,13 @@ mod tests {
         let (low, high) = wilson(5, 10);
         assert!((low - 0.2366).abs() < 1e-3 && (high - 0.7634).abs() < 1e-3, "{low} {high}");
         assert_eq!((wilson(0, 0), wilson(7, 7).1, wilson(0, 7).0), ((0.0, 1.0), 1.0, 0.0));
+    }
+
+    #[test]
+    fn ties_with_the_usual_levels_are_exact() {
+        assert_eq!(fisher_p_value((0, 3), (3, 3)), 0.05);
+        assert_eq!(fisher_p_value((0, 22), (2, 3)), 0.01);
+        assert_eq!(fisher_p_value((0, 99), (1, 1)), 0.01);
     }
 
     proptest! {

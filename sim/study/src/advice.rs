@@ -169,12 +169,7 @@ impl StudyTable {
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of its group.
-    #[cfg(test)]
-    pub(crate) fn pareto_front(&self, study: &Study) -> Vec<bool> {
-        self.pareto_front_in(study, &AdviceContext::default())
-    }
-
-    pub(super) fn pareto_front_in(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<bool> {
+    pub(super) fn pareto_front(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<bool> {
         let by = study.recommend.as_ref().map_or(&[][..], |r| &r.by);
         let is_feasible = |i| context.exclusion(i).is_none() && self.meets_constraints(study, i);
         let feasible: Vec<bool> = (0..self.cells.len()).map(is_feasible).collect();
@@ -200,11 +195,7 @@ impl StudyTable {
     }
 
     /// Returns the recommendation for each group of cells.
-    pub fn advice(&self, study: &Study) -> Vec<Advice> {
-        self.advice_in(study, &AdviceContext::default())
-    }
-
-    pub(super) fn advice_in(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<Advice> {
+    pub(super) fn advice(&self, study: &Study, context: &AdviceContext<'_>) -> Vec<Advice> {
         let Some(recommend) = &study.recommend else { return Vec::new() };
         let mut out = Vec::new();
         for first in 0..self.cells.len() {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use config::doc::{Problem, is_set_by_flag};
 use host::settings::suggest_spelling;
 use runner::error::Error;
-use runner::library::{LoadError, ScenarioError, full_set_key};
+use runner::library::{LoadError, ScenarioError, find_set_key};
 use runner::session::Session;
 use seed::scenario::Scenario;
 
@@ -224,7 +224,7 @@ fn check_override_conflicts(
     scenario: &Scenario,
     sets: &[(String, String)],
 ) -> Result<(), Error> {
-    let full_key = |key: &String| full_set_key(scenario, key).unwrap_or_else(|| key.clone());
+    let full_key = |key: &String| find_set_key(scenario, key).ok().unwrap_or_else(|| key.clone());
     let params = || study.params.iter().enumerate();
     let varied = params().filter(|(at, _)| varied_params.contains(at));
     let varied = varied.flat_map(|(at, param)| param.keys.iter().map(move |key| (Some(at), key)));

@@ -144,12 +144,12 @@ impl StudyResult {
     /// Returns the recommendation for each group of cells. Unlike [`StudyTable::advice`], it never
     /// recommends a cell that has an exclusion.
     pub fn advice(&self) -> Vec<Advice> {
-        self.table.advice_in(&self.loaded_study.study, &self.advice_context())
+        self.table.advice(&self.loaded_study.study, &self.advice_context())
     }
 
     /// Returns, for each cell, whether it is on the Pareto front of the cells without an exclusion.
     pub(crate) fn pareto_front(&self) -> Vec<bool> {
-        self.table.pareto_front_in(&self.loaded_study.study, &self.advice_context())
+        self.table.pareto_front(&self.loaded_study.study, &self.advice_context())
     }
 
     /// Whether a cell's statistics for a column are only lower bounds.

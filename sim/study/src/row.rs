@@ -113,20 +113,19 @@ impl StoredMetrics {
 impl StudyRunRow {
     /// Extracts `metrics` from the outcome of a run.
     pub(super) fn of(cell: &str, run: &Outcome, metrics: &[String]) -> StudyRunRow {
-        let outcome = &run;
-        let datum = |metric: &String| outcome.measure(metric).map(|m| (m.value, m.unit));
-        let unfired = outcome.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
+        let datum = |metric: &String| run.measure(metric).map(|m| (m.value, m.unit));
+        let unfired = run.faults.iter().filter(|tally| tally.drawn > 0 && tally.fired == 0);
         let idle_kinds = |why: NoEffectReason| {
-            outcome.idle.iter().filter(|it| it.why == why).map(|it| it.kind.clone()).collect()
+            run.idle.iter().filter(|it| it.why == why).map(|it| it.kind.clone()).collect()
         };
-        let is_cut_off = |index: &usize| is_lower_bound(outcome, &metrics[*index]);
+        let is_cut_off = |index: &usize| is_lower_bound(run, &metrics[*index]);
         let unchecked = run.evidence.notes.iter().filter(|it| it.kind == NoteKind::Unchecked);
         StudyRunRow {
             cell: cell.to_string(),
-            seed: outcome.seed,
-            verdict: outcome.verdict,
-            class: outcome.class,
-            load_ns: outcome.load_ns,
+            seed: run.seed,
+            verdict: run.verdict,
+            class: run.class,
+            load_ns: run.load_ns,
             data: metrics.iter().map(datum).collect(),
             unfired_faults: unfired.map(|tally| tally.kind.clone()).collect(),
             extrapolations: run.extrapolations.clone(),
@@ -134,8 +133,8 @@ impl StudyRunRow {
             late_faults: idle_kinds(NoEffectReason::Late),
             unmet_faults: idle_kinds(NoEffectReason::Unmet),
             cut_off_columns: (0..metrics.len()).filter(is_cut_off).collect(),
-            violation: outcome.violations.iter().find(|it| it.check != BOUNDS_CHECK_NAME).cloned(),
-            undecided: outcome.undecided.first().cloned(),
+            violation: run.violations.iter().find(|it| it.check != BOUNDS_CHECK_NAME).cloned(),
+            undecided: run.undecided.first().cloned(),
             costs_file: None,
             files_read: Vec::new(),
         }

@@ -43,7 +43,7 @@ pub struct StudyProgress {
 /// A study that has been validated but has not written any files yet.
 ///
 /// Its workers are copies of this executable, whose `main` must call
-/// [`serve_if_worker`](sweep::worker::serve_if_worker).
+/// [`serve_if_worker`](crate::worker::serve_if_worker).
 pub struct ValidatedStudy<'a> {
     session: &'a Session,
     config: StudyConfig,

@@ -129,7 +129,7 @@ fn advice_reports_margin_cost_and_gain() {
     let one = [1.0, 0.0, 1.0, 0.0, 1.0, 0.0];
     let too_long = low.map(|v| v + 3_000.0);
     let table = table_from_samples(&study, [low, long, low, too_long], [many, one, many, one]);
-    let advice = table.advice(&study);
+    let advice = table.advice(&study, &Default::default());
     assert_eq!(advice.len(), 2, "one for each payload");
     assert_eq!(advice[0].cell, Some(1));
     assert_eq!(
@@ -144,7 +144,7 @@ fn advice_reports_margin_cost_and_gain() {
         "{}",
         advice[1].text
     );
-    assert_eq!(table.pareto_front(&study), [true, true, true, false]);
+    assert_eq!(table.pareto_front(&study, &Default::default()), [true, true, true, false]);
     assert_eq!(table.violated_constraints(&study, 3)[0].text, "outage <= 2s");
 }
 
@@ -189,7 +189,7 @@ fn advice_reports_insignificant_differences() {
     let none = [0.0; 6];
     let rare = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
     let table = table_from_samples(&study, [low, shifted, low, low], [rare, none, none, none]);
-    let advice = table.advice(&study);
+    let advice = table.advice(&study, &Default::default());
     let expected = "There is no significant difference in needless from wait 150-300 ms (";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
     assert_eq!((advice[0].cell, &advice[0].as_good[..]), (Some(1), &[0][..]));
@@ -205,8 +205,11 @@ fn advice_reports_insignificant_differences() {
         cells: vec![StudyCell::of(to_cells(&[&["1KB", "x"]]).remove(0), vec![vec![], vec![]])],
         units: vec![None, None],
     };
-    let advice = unmeasured.advice(&study);
-    assert_eq!((advice[0].cell, unmeasured.pareto_front(&study)), (None, vec![false]));
+    let advice = unmeasured.advice(&study, &Default::default());
+    assert_eq!(
+        (advice[0].cell, unmeasured.pareto_front(&study, &Default::default())),
+        (None, vec![false])
+    );
     assert_eq!(advice[0].text, "payload 1 KB: no run measured needless.");
     assert!(
         unmeasured.violated_constraints(&study, 0).is_empty(),
@@ -224,7 +227,7 @@ fn advice_explains_why_no_cell_is_recommended() {
         )],
         units: vec![Some(MetricUnit::Time), Some(MetricUnit::Count)],
     };
-    let advice_text = |table: StudyTable| table.advice(&study).remove(0).text;
+    let advice_text = |table: StudyTable| table.advice(&study, &Default::default()).remove(0).text;
     assert!(advice_text(single_cell(Some(1.0), None)).ends_with(" no run measured needless."));
     assert!(advice_text(single_cell(None, Some(1.0))).ends_with(" no run measured outage."));
     assert!(
@@ -245,7 +248,7 @@ fn advice_warns_when_an_interval_crosses_a_bound() {
     let many = [9.0; 6];
     let advice =
         table_from_samples(&study, [constant, wide, constant, constant], [many, few, few, many])
-            .advice(&study);
+            .advice(&study, &Default::default());
     let expected =
         "There are too few seeds to confirm outage <= 2s: the mean of outage is 1800 ms [";
     assert!(advice[0].text.contains(expected), "{}", advice[0].text);
@@ -264,7 +267,7 @@ fn fewer_than_five_seeds_have_no_interval() {
             cells: cells.collect(),
             units: vec![Some(MetricUnit::Time), Some(MetricUnit::Count)],
         };
-        let text = table.advice(&study).remove(0).text;
+        let text = table.advice(&study, &Default::default()).remove(0).text;
         assert!(text.contains("changes outage by +60.0 ms and reduces needless by 89%"), "{text}");
         assert!(text.contains("too few seeds") && !text.contains('['), "{text}");
     }
@@ -362,7 +365,7 @@ fn nothing_is_recommended_if_the_constrained_gain_is_zero_in_every_cell() {
     let study = parse_study(&VALID_STUDY_TOML.replace("outage <= 2s", "needless == 0")).unwrap();
     let none = [0.0; 6];
     let table = table_from_samples(&study, [[100.0; 6]; 4], [none, none, [3.0; 6], none]);
-    let advice = table.advice(&study);
+    let advice = table.advice(&study, &Default::default());
     assert_eq!(
         advice[0].text,
         "payload 1 KB: no recommendation, because the mean of needless is 0 in every cell."

@@ -116,8 +116,7 @@ fn run_and_save_costs(
     scenario: &Arc<Scenario>,
     seed: u64,
 ) -> Result<(Outcome, Option<PathBuf>), Error> {
-    let run = run_seed(scenario, session.registry, &Options::seed(seed), Hooks::default());
-    let run = run?;
+    let run = run_seed(scenario, session.registry, &Options::seed(seed), Hooks::default())?;
     if !run.failed() {
         return Ok((run, None));
     }

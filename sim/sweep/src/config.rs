@@ -1,6 +1,6 @@
 //! The options of a sweep.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use runner::seeds::{self, SeedSet, Shard};
 use runner::session::Session;
 use seed::scenario::Scenario;
 
-use super::known::{FailureKindKey, KnownFailures};
+use super::known::KnownFailures;
 use super::spec::ScenarioRunSpec;
 use super::tally::{InconclusiveTolerance, SweepTally};
 use crate::search::{AIM_KEY, AimedRun, SiteMemory};
@@ -131,11 +131,9 @@ pub enum ResumeMode {
 pub struct FailurePolicy {
     /// How many seeds may end without a verdict.
     pub inconclusive_tolerance: InconclusiveTolerance,
-    /// The known kinds of failure.
-    pub known_failure_kinds: BTreeSet<FailureKindKey>,
-    /// What else the file of known failures says about them.
+    /// The contents of the file of known failures.
     pub known_failures: KnownFailures,
-    /// Whether only failures that are not in `known_failure_kinds` fail the sweep.
+    /// Whether only failures that are not in `known_failures` fail the sweep.
     pub new_failures_only: bool,
     /// Whether the causes of the failures are compared with known ones, or will be remembered.
     pub tracks_causes: bool,
@@ -150,7 +148,6 @@ impl FailurePolicy {
         tally.known_failures =
             self.known_failures.shared_with(&scenario.name, tally.swarm_of.as_deref());
         tally.known_failure_kinds = tally.known_failures.kinds();
-        tally.known_failure_kinds.extend(self.known_failure_kinds.iter().cloned());
         tally.tracks_causes = self.tracks_causes;
         tally.fail_on_new_only = self.new_failures_only;
         tally.is_fix_scenario = is_fix;

@@ -1,7 +1,11 @@
 //! The file of known failures, which has one JSON object per line.
 //!
-//! - Format 3: format 2 with `causes`, `files`, `absent_in`, `swarm_of` and `sibling_seeds`. A line that needs none is
-//!   written in format 2, and stands for every cause of its kind.
+//! A kind of failure is stable across seeds, commits and machines: the class, the check, and the code and
+//! place that the check reports. For a check that reports none, the start of the violation's text stands
+//! in. `tally::causes` tells apart two bugs of one kind.
+//!
+//! - Format 3: format 2 with `causes`, `files`, `absent_in`, `swarm_of` and `sibling_seeds`. A line without `causes`
+//!   stands for every cause of its kind.
 //! - Format 2: `{format, scenario, class, check, code, place, also, frequency}`.
 //! - Format 1, without `format`: `{scenario, class, check, place}`, where `place` is the start of the
 //!   violation's text. Such a line stays as it is until its scenario is remembered again.
@@ -24,6 +28,8 @@ pub(crate) use self::symptom::Symptom;
 pub use super::frequency::Frequency;
 
 const FORMAT: u64 = 3;
+/// Far above any sweep, and low enough for the tests of significance to be accurate.
+const SEED_COUNT_MAX: u64 = 1 << 32;
 /// A sample forgets a failure that it would have shown this often on average. One that is still there
 /// is then forgotten with a probability of 0.1%.
 const EXPECTED_COUNT_TO_FORGET: f64 = 7.0;
@@ -385,6 +391,11 @@ fn parse_line(line: &str) -> Result<(FailureKindKey, Option<KnownFailure>), Inva
             entry.causes.sort_by(|one, other| one.cause.cmp(&other.cause));
             if entry.frequency.is_some_and(|it| it.failed > it.seeds) {
                 return Err("`frequency` has more failures than seeds".into());
+            }
+            let seed_counts =
+                entry.frequency.iter().map(|it| &it.seeds).chain(entry.sibling_seeds.values());
+            if seed_counts.max().is_some_and(|seeds| *seeds > SEED_COUNT_MAX) {
+                return Err("a number of seeds is out of range".into());
             }
             Ok((entry.key(), Some(entry)))
         }

@@ -12,7 +12,6 @@ mod early_end;
 mod envelope;
 mod examination;
 mod frequency;
-pub mod kind;
 pub mod known;
 mod merge;
 mod novelty;

@@ -61,4 +61,28 @@ mod tests {
         assert_eq!(first, signature("n3", "2147483640 + 9", "server.c:2:7"));
         assert_ne!(first, signature("n1", "2147483647 + 1", "server.c:40:7"));
     }
+
+    #[test]
+    fn signature_ignores_numbers_but_not_words() {
+        let voted =
+            violation_signature("n5 voted for n4 and, after its power loss, for n5 (term 2)");
+        assert_eq!(voted, "# voted for # and, after its power loss, for # (term #");
+        assert_eq!(
+            voted,
+            violation_signature("n1 voted for n12 and, after its power loss, for n3 (term 40)")
+        );
+        assert_ne!(voted, violation_signature("n1 voted for n2 and then for n3 (term 4)"));
+        assert_eq!(
+            violation_signature("n1, n2, n3 lag; n4 is down"),
+            violation_signature("n2 lag")
+        );
+        assert_eq!(
+            violation_signature("n1: panic at src/log.rs:12:5"),
+            violation_signature("n2: panic at src/log.rs:99:1")
+        );
+        assert_ne!(
+            violation_signature("n1: panic at src/log.rs:12:5"),
+            violation_signature("n1: panic at src/wal.rs:12:5")
+        );
+    }
 }

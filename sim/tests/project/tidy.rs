@@ -68,7 +68,9 @@ fn undeclared_modules(top: &str, crate_root: &str) -> Vec<String> {
 
 #[test]
 fn every_fault_workload_and_check_file_is_declared() {
-    let crates = ["faults", "workloads", "sim/checks"];
+    let systems = ["broker", "grid", "programs", "programs/checks", "raft", "store"];
+    let mut crates = systems.map(|system| format!("sim/systems/{system}/src")).to_vec();
+    crates.extend(["faults", "workloads/generic", "sim/checks/generic"].map(String::from));
     assert_no_problems(crates.iter().flat_map(|top| undeclared_modules(top, "lib.rs")).collect());
 }
 
@@ -76,8 +78,13 @@ fn every_fault_workload_and_check_file_is_declared() {
 /// undeclared file.
 #[test]
 fn every_test_file_is_compiled() {
-    let tests =
-        ["faults/tests", "nodes/tests", "nodes/store/tests", "sim/host/tests", "sim/judge/tests"];
+    let tests = [
+        "faults/tests",
+        "nodes/tests",
+        "nodes/store/tests",
+        "sim/conformance/tests",
+        "sim/judge/tests",
+    ];
     let mut problems = undeclared_modules("sim/tests", "main.rs");
     let separate_crates = ["programs/conform/", "sweeps/fixtures/", "libraries/"];
     problems.retain(|line| !separate_crates.iter().any(|directory| line.contains(directory)));

@@ -60,7 +60,7 @@ fn failure_is_reported_in_every_format_and_reruns_from_the_seed_file() {
     assert!(read("page.md").contains(rerun_command) && read("page.md").contains(first_vote));
     assert_eq!(read("summary.md"), read("page.md"));
     assert!(
-        read("j.xml").contains(r#"tests="2" failures="1""#)
+        read("j.xml").contains(r#"tests="2" skipped="0" errors="0" failures="1""#)
             && read("j.xml").contains(rerun_command)
     );
 
@@ -90,7 +90,7 @@ fn two_sweeps_have_the_same_failure_in_some_seed() {
             &format!("{} --known @/{first}.jsonl --remember", restamp_bug_sweep_args(first)),
             false,
         );
-        sweep::kind::read_known_failures(&dir.join(format!("{first}.jsonl"))).unwrap()
+        sweep::known::KnownFailures::read(&dir.join(format!("{first}.jsonl"))).unwrap().kinds()
     };
     seeds::seed_with_property("restamped_entries", (0..400).step_by(8), |first| {
         let found = kinds(first);
@@ -125,7 +125,7 @@ fn only_failures_missing_from_the_known_file_are_new() {
         run_with_state_dir(&dir, &format!("{later} --new-only --junit @/j.xml"), false);
     assert!(code == 0 && stdout.contains("seen before") && !stdout.contains("FAIL"), "{stdout}");
     let junit = fs::read_to_string(dir.join("j.xml")).unwrap();
-    assert!(junit.contains(r#"failures="0" errors="0" skipped="1""#), "{junit}");
+    assert!(junit.contains(r#"skipped="1" errors="0" failures="0""#), "{junit}");
     assert_eq!(
         run_with_state_dir(&dir, &later, false).0,
         1,

@@ -90,5 +90,5 @@ fn missing_worker_entry_point_is_reported() {
     // runs any test.
     config.run_spec.track_coverage = true;
     let error = Sweep::new(&new_session(), config).unwrap().run().err().expect("no worker starts");
-    assert!(error.message.contains("sweep::worker::serve_if_worker"), "{error}");
+    assert!(error.message.contains("kernel::sweep::serve_if_worker"), "{error}");
 }

@@ -74,7 +74,6 @@ impl CiReportArgs {
     ) -> FailurePolicy {
         let mut policy = FailurePolicy::default();
         policy.inconclusive_tolerance = tolerance;
-        policy.known_failure_kinds = findings.known_failures().kinds();
         policy.known_failures = findings.known_failures().clone();
         policy.new_failures_only = self.new_only;
         policy.tracks_causes = self.known.is_some();

@@ -53,9 +53,9 @@ impl From<WorkloadArgs> for ClusterAndWriteLoad {
 /// Parses the size of a written value, from 1 byte to 16 MB.
 pub(crate) fn parse_value_size(text: &str) -> Result<Size, Invalid> {
     let fits = |size: &Size| (1..=VALUE_BYTES_MAX).contains(&size.0);
-    Ok(Some(parse_size(text)?)
+    Some(parse_size(text)?)
         .filter(fits)
-        .ok_or_else(|| "the size must be between 1B and 16MB".to_string())?)
+        .ok_or_else(|| "the size must be between 1B and 16MB".into())
 }
 
 /// Parses a rate such as `500/s`.
@@ -63,8 +63,7 @@ pub(crate) fn parse_rate_arg(text: &str) -> Result<u64, Invalid> {
     let number =
         text.trim().strip_suffix("/s").and_then(|n| n.trim().replace('_', "").parse().ok());
     let allowed = number.filter(|n| (1..=100_000).contains(n));
-    Ok(allowed
-        .ok_or_else(|| "expected a rate between 1/s and 100000/s, such as 500/s".to_string())?)
+    allowed.ok_or_else(|| "expected a rate between 1/s and 100000/s, such as 500/s".into())
 }
 
 /// Parses a duration between `LEAST` and `MOST` milliseconds, inclusive.

@@ -187,8 +187,7 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
             findings::add_notes(&explainer, &mut run, run_time)?;
         }
     }
-    let outcome = &run;
-    session.check_metric_columns(&scenario, outcome)?;
+    session.check_metric_columns(&scenario, &run)?;
     let plan = options.plan.clone();
     let branch = plan.as_ref().and_then(|plan| plan.branch);
     let base = Options { weave: args.changes.interleaving, plan, branch, ..Options::seed(seed) };
@@ -213,9 +212,9 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     }
     if let Some(path) = &args.keep_trace {
         let announce = |()| print_stderr(&format!("trace saved to {}\n", path.display()));
-        defer_error(explain::trace_file::write_trace_file(path, &outcome.entries).map(announce));
+        defer_error(explain::trace_file::write_trace_file(path, &run.entries).map(announce));
     }
-    let is_brief = (args.why || !outcome.shown.is_empty()) && !with_trace && !args.series;
+    let is_brief = (args.why || !run.shown.is_empty()) && !with_trace && !args.series;
     let page = RunReport {
         override_args: replay_overrides.to_shell_arguments(),
         findings: &findings,
@@ -226,16 +225,16 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         with_all_curves: args.series,
         with_trace,
         metric_filter: if is_brief { MetricFilter::OneScreen } else { MetricFilter::All },
-        ..RunReport::new(session, &args.scenario, &scenario, outcome)
+        ..RunReport::new(session, &args.scenario, &scenario, &run)
     };
     defer_error(files.write_html_report(&page));
     let expect = options.plan.as_ref().and_then(|plan| plan.expect.as_ref());
-    let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, outcome);
+    let replay = ReplayComparison::of(args.recorded_by.as_ref(), expect, &scenario, &run);
     let replay = replay.map(|replay| replay.with_search(search.map(|it| it.report)));
     let find_cause = || {
         let options = Options { window: 0..0, ..options.clone() };
         let (config, interrupt) = (CauseSearchConfig::default(), InterruptHandler::install()?);
-        cause::find_cause_with_progress(session, &scenario, &options, outcome, &config, &interrupt)
+        cause::find_cause_with_progress(session, &scenario, &options, &run, &config, &interrupt)
     };
     match args.format {
         OutputFormat::Json => {
@@ -254,13 +253,13 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         }
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
-            let outcome = &Outcome { trace: Vec::new(), ..outcome.clone() };
+            let &run = &Outcome { trace: Vec::new(), ..outcome.clone() };
             let mut findings = findings.clone();
             findings.detailed_trace = None;
             // Only the HTML report has asked for them.
             findings.needed_faults.take_if(|_| !findings.fails_without_faults);
             print_stdout(
-                &RunReport { outcome, findings: &findings, ..page }.render_after_opening(),
+                &RunReport { outcome: &run, findings: &findings, ..page }.render_after_opening(),
             );
         }
         OutputFormat::Human => print_stdout(&page.render_after_opening()),
@@ -270,14 +269,18 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
     }
     if args.why && args.format == OutputFormat::Human {
         if let Some(result) = find_cause()? {
-            print_stdout(&crate::render::cause::render_why_section(&result, outcome));
+            print_stdout(&crate::render::cause::render_why_section(&result, &run));
         } else if let Some(breakdown) = &run.breakdown {
-            let why =
-                Why { breakdown, series: &series, outcome, labels: &HostLabels::of(&scenario) };
+            let why = Why {
+                breakdown,
+                series: &series,
+                outcome: &run,
+                labels: &HostLabels::of(&scenario),
+            };
             print_stdout(&render_why_section(why, fix_run.as_ref()));
         }
     }
-    Ok(outcome.exit_code())
+    Ok(run.exit_code())
 }
 
 /// Runs a seed and prints its report, as `run` does but with only the metrics that the scenario names.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use host::human::format_seconds;
 use report::table::wrap_text;
 use report::terminal::ColourMode;
-use report::text::{count_with_noun, format_seconds, format_thousands};
+use report::text::{count_with_noun, format_thousands};
 use runner::json::to_json_line;
 use seed::outcome::Verdict;
 use serde_json::{Value, json};

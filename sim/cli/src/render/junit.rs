@@ -11,7 +11,12 @@ use report::table::truncate_line;
 pub(crate) fn render_junit(sweeps: &[ScenarioSweepReport]) -> String {
     let mut report = Report::new("wavetank");
     report.add_test_suites(sweeps.iter().map(test_suite));
-    report.to_string().expect("a string takes any write")
+    to_xml(&report)
+}
+
+fn to_xml(report: &Report) -> String {
+    // The library removes control characters, but XML 1.0 forbids these two as well.
+    report.to_string().expect("a string takes any write").replace(['\u{fffe}', '\u{ffff}'], " ")
 }
 
 fn test_suite(sweep: &ScenarioSweepReport) -> TestSuite {
@@ -69,4 +74,19 @@ fn failure(class: &str, message: &str) -> TestCaseStatus {
     let mut status = TestCaseStatus::non_success(NonSuccessKind::Failure);
     status.set_type(class).set_message(message);
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn output_of_a_program_stays_text() {
+        let mut suite = TestSuite::new("s");
+        suite.add_test_case(TestCase::new("c", failure("safety", "<b>&\"\u{1b}[0m\u{1}\u{ffff}.")));
+        let mut report = Report::new("r");
+        report.add_test_suite(suite);
+        let xml = to_xml(&report);
+        assert!(xml.contains("message=\"&lt;b&gt;&amp;&quot; .\""), "{xml}");
+    }
 }

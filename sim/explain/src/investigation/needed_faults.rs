@@ -50,17 +50,16 @@ pub fn find_needed_faults(
     run: &Outcome,
     stop: ShouldStopFn<'_>,
 ) -> Option<NeededFaults> {
-    let outcome = &run;
-    let violation = outcome.class.and(outcome.violations.first())?;
-    let work = outcome.polls + run.syscalls * SYSCALL_WORK;
+    let violation = run.class.and(run.violations.first())?;
+    let work = run.polls + run.syscalls * SYSCALL_WORK;
     let mut replays = 0..(WORK_MAX / work.max(1)).min(REPLAYS_MAX);
     let until_ns = run.evidence.failed_at(violation.at_ns);
     let is_suspect = |index: &usize| {
-        let fault = &outcome.fired[*index];
+        let fault = &run.fired[*index];
         !fault.hosts.is_empty() && fault.at <= until_ns
     };
     // The latest faults are dropped first, because that leaves the run the same for longest.
-    let suspects: Vec<usize> = (0..outcome.fired.len()).rev().filter(is_suspect).collect();
+    let suspects: Vec<usize> = (0..run.fired.len()).rev().filter(is_suspect).collect();
     if replays.is_empty() && !suspects.is_empty() {
         return None;
     }
@@ -71,14 +70,14 @@ pub fn find_needed_faults(
     let mut other_failing_node = None;
     let mut fails_with = |indices: &[usize]| {
         replays.next()?;
-        let exact = indices.iter().rev().map(|index| outcome.fired[*index].clone()).collect();
+        let exact = indices.iter().rev().map(|index| run.fired[*index].clone()).collect();
         let options = Options {
             until: (!run.evidence.is_complete && !indices.is_empty())
-                .then_some(outcome.virtual_ns + SLACK_NS),
+                .then_some(run.virtual_ns + SLACK_NS),
             ..with_only_faults(options, exact)
         };
         let replay = run_until(scenario, session.registry, &options, stop).ok()??;
-        let is_alike = replay.class == outcome.class
+        let is_alike = replay.class == run.class
             && code_of(&replay) == code_of(run)
             && replay.violations.first().is_some_and(|it| it.check == violation.check);
         // On another node, the failure may have a cause that this run lacks.

@@ -17,6 +17,12 @@ pub enum JudgeError {
 
 impl std::error::Error for JudgeError {}
 
+impl From<JudgeError> for Invalid {
+    fn from(error: JudgeError) -> Invalid {
+        error.to_string().into()
+    }
+}
+
 impl From<Invalid> for JudgeError {
     fn from(why: Invalid) -> JudgeError {
         JudgeError::Invalid(why)

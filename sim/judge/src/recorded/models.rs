@@ -18,7 +18,7 @@ mod txn;
 mod written;
 
 pub(crate) use self::proof::prove_violation;
-use util::Invalid;
+use util::{Invalid, invalid};
 
 use super::edn::abbreviated_edn;
 use super::error::JudgeError;
@@ -93,7 +93,7 @@ pub(crate) fn describe_check_scope(
         Model::Set | Model::Queue | Model::Mutex | Model::Kafka | Model::ListAppend
     );
     if has_init && empty && history.default_value != Datum::List(Vec::new()) {
-        return Err(JudgeError::Invalid(util::invalid!(
+        return Err(JudgeError::Invalid(invalid!(
             "the {} model takes no initial value; it always starts empty",
             model.as_str()
         )));

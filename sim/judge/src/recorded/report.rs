@@ -89,21 +89,13 @@ pub struct Violation {
     pub lines: Vec<String>,
 }
 
-/// Like [`Recording::judge`], with a typed error.
-///
-/// # Errors
-/// Fails if an operation or option is invalid for the model.
-pub fn judge_recording(recording: &Recording, options: &Options) -> Result<Report, JudgeError> {
-    recording.resolve_history(options)?.build_report(true)
-}
-
 impl Recording {
     /// Checks the recording as a complete history.
     ///
     /// # Errors
-    /// Returns a one-sentence message if an operation or option is invalid for the model.
-    pub fn judge(&self, options: &Options) -> Result<Report, Invalid> {
-        Ok(judge_recording(self, options).map_err(|error| error.to_string())?)
+    /// Fails if an operation or option is invalid for the model.
+    pub fn judge(&self, options: &Options) -> Result<Report, JudgeError> {
+        self.resolve_history(options)?.build_report(true)
     }
 
     /// Whether the history has grown enough to call `watch` again. This bounds the total cost at

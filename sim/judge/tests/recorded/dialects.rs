@@ -88,8 +88,9 @@ fn malformed_input_is_rejected() {
         ("0 :invoke :echo 1", "no model supports"),
         ("0 :invoke :cas 1", "[old new]"),
     ] {
-        let error =
-            parse_history(text).and_then(|read| Ok(read.judge(&Options::default())?)).unwrap_err();
+        let error = parse_history(text)
+            .and_then(|read| read.judge(&Options::default()).map_err(|error| error.to_string()))
+            .unwrap_err();
         assert!(error.contains(why), "{text}: {error}");
     }
     assert!(!parse_history("[{:type :invoke :f :read}\n").unwrap().has_no_open_form());
@@ -187,7 +188,7 @@ proptest! {
                 format!("0 do {} {asked}->{answer}", if *reads { "read" } else { f })
             };
             let text = expand_shorthand(&values.iter().map(op).collect::<Vec<_>>().join(";"));
-            let report = parse_history(&text).and_then(|read| Ok(read.judge(&Options::default())?));
+            let report = parse_history(&text).and_then(|read| read.judge(&Options::default()).map_err(|error| error.to_string()));
             let _ = report.map(|report| report.violation.map(|v| render_diagram(&v.around)));
         }
     }

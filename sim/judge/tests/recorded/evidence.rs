@@ -141,6 +141,6 @@ fn workload_without_a_model_is_rejected() {
             .expect("a log")
             .judge(&options_for_consistency(None))
             .expect_err(short);
-        assert!(error.contains("no model for this workload"), "{error}");
+        assert!(error.to_string().contains("no model for this workload"), "{error}");
     }
 }

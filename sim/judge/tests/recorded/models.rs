@@ -62,6 +62,7 @@ fn options_flip_verdicts() {
         register
             .judge(&options_for_consistency(Some(Consistency::Eventual)))
             .unwrap_err()
+            .to_string()
             .contains("does not support the consistency level")
     );
 }

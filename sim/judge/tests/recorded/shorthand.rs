@@ -37,7 +37,7 @@ pub fn options_for_consistency(level: Option<Consistency>) -> Options {
 
 pub fn judge_text(text: &str, options: &Options) -> Report {
     parse_history(text)
-        .and_then(|read| Ok(read.judge(options)?))
+        .and_then(|read| read.judge(options).map_err(|error| error.to_string()))
         .unwrap_or_else(|why| panic!("{why}\n{text}"))
 }
 

@@ -64,12 +64,12 @@ fn locate(name: &str, settings: &ProjectSettings) -> Result<PathBuf, Invalid> {
     let found = if search_path.is_empty() || name.contains('/') {
         find_executable(name, &directory)
     } else {
-        Ok(find_on_search_path(search_path, name, &directory)
-            .ok_or(format!("there is no program `{name}` in `{search_path}`"))?)
+        find_on_search_path(search_path, name, &directory)
+            .ok_or_else(|| invalid!("there is no program `{name}` in `{search_path}`"))
     };
     found.map_err(|why| match settings.install.0.as_str() {
         "" => why,
-        command => util::invalid!("{why}; to install it, run `{command}`"),
+        command => invalid!("{why}; to install it, run `{command}`"),
     })
 }
 
@@ -83,7 +83,7 @@ pub(crate) fn find_executable(name: &str, directory: &Path) -> Result<PathBuf, I
             String::new()
         };
         return find_command(name, directory)
-            .ok_or(util::invalid!("there is no program `{name}` on the PATH{hint}"));
+            .ok_or(invalid!("there is no program `{name}` on the PATH{hint}"));
     }
     let path: PathBuf = directory.join(name).components().collect();
     let file = path.metadata().ok().filter(|file| file.is_file());
@@ -113,7 +113,6 @@ pub(super) fn program(path: String, args: Vec<String>, members: &Members) -> Pro
         cores: 2,
         framed: false,
         ends_with_first: false,
-        hears: None,
         run: 0,
     }
 }
@@ -171,13 +170,6 @@ fn imports_from_working_directory(line: &str, executable: &Path) -> bool {
         && !is_python(&executable.to_string_lossy());
     is_console_script
         || options.any(|option| !option.starts_with("--") && option.contains(['m', 'c']))
-}
-
-impl Program {
-    /// Builds the program that host `me` runs for the command `line`.
-    pub fn new(line: &str, me: &str, members: &Members) -> Result<Program, Invalid> {
-        Launch::new(line, me, members, &ProjectSettings::default()).map(|launch| launch.program)
-    }
 }
 
 #[cfg(test)]

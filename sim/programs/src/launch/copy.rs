@@ -8,12 +8,13 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use events::FileAccess;
 use filesystem::{FileType, Inode, Timestamp};
 use util::directories::holds_dependencies;
 use util::{Invalid, invalid};
 
 use super::Project;
-use crate::files_read::{self, FileAccess};
+use crate::files_read;
 
 /// Directories that differ between checkouts, and that servers do not need.
 const OMITTED: &[&str] = &[".git", ".hg", ".jj", "__pycache__"];

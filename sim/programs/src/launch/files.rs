@@ -5,10 +5,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use events::FileAccess;
 use filesystem::{FileType, Inode, Timestamp, Tree};
 use util::{Invalid, invalid};
 
-use crate::files_read::{self, FileAccess};
+use crate::files_read;
 
 /// A path on the real machine, and a path on the simulated disk.
 pub type FileMapping = (PathBuf, String);

@@ -194,12 +194,6 @@ impl Launch {
         command::prepare(line, &Placeholders::of_host(host, members), settings)
     }
 
-    /// Launches a program that the caller has built, from the current directory.
-    pub(crate) fn of_program(program: Program) -> io::Result<Launch> {
-        let project = Project::around(&std::env::current_dir()?, &command::named_files(&program));
-        Ok(Launch::with_empty_disk(program, project))
-    }
-
     fn with_empty_disk(program: Program, project: Project) -> Launch {
         Launch {
             program,

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use events::FileAccess;
 use filesystem::{Dentry, FileType};
 
 use super::path::{self, Entry, LastLink, Place};
@@ -10,7 +11,7 @@ use super::{Device, Directory, Handle, Location, ReadOnlyFile, RegularFile, name
 use crate::abi::{AccessMode, Errno, Fd, Mode, OpenFlags, SysResult};
 use crate::context::Context;
 use crate::fd::{FileKind, OpenFile};
-use crate::files_read::{self, FileAccess};
+use crate::files_read;
 
 /// Opens a file, as `openat` does.
 pub async fn open(

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use events::FileAccess;
 use filesystem::{Attributes, Dentry, FileType, Inode, InodeNumber, LowerDirectory, Timestamp};
 use images::{NodeId, NodeKind};
 
@@ -20,7 +21,7 @@ use super::path::{Entry, Purpose};
 use super::real::RealFile;
 use super::{Handle, Mount, Node, PROJECT_MTIME, RealKind};
 use crate::abi::{Errno, SysResult};
-use crate::files_read::{self, FileAccess};
+use crate::files_read;
 use crate::launch::files::portable_permissions;
 use crate::launch::{Container, Instance, is_omitted};
 

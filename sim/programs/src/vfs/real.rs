@@ -11,12 +11,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::rc::Rc;
 
+use events::FileAccess;
 use filesystem::Timestamp;
 
 use super::indexes;
 use super::overlay::LowerFile;
 use super::path::Purpose;
-use crate::files_read::{self, FileAccess};
+use crate::files_read;
 use crate::launch::files::portable_permissions;
 use crate::launch::search_path::{USER_COMMANDS, find_user_command, installation_of};
 use crate::launch::{PROJECT_MOUNT, Project};

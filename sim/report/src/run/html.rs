@@ -4,6 +4,7 @@
 
 mod curves;
 
+use host::human::format_seconds;
 use record::evidence::ViolationOperation;
 use seed::run::format_metric;
 use serde::Serialize;
@@ -21,7 +22,7 @@ use crate::run::metrics::listed_metrics;
 use crate::run::record::RunRecording;
 use crate::run::text::{RunReport, fault_table_cells};
 use crate::run::timeline;
-use crate::text::{format_seconds, truncate_with_ellipsis};
+use crate::text::truncate_with_ellipsis;
 
 /// The maximum size of the HTML file, excluding the programs' logs.
 const HTML_BYTES_MAX: usize = 1_990_000;

@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 
+use host::human::format_seconds;
 use seed::Time;
 use seed::outcome::{NoEffectReason, Outcome};
 use seed::plan::FiredFault;
 
-use crate::text::{format_seconds, format_thousands};
+use crate::text::format_thousands;
 
 /// Returns one line about the faults that never fired, or `None` if all did.
 pub(crate) fn describe_unfired_faults(outcome: &Outcome) -> Option<String> {

@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 
 use explain::explanation::Findings;
 use explain::result::reported_notes;
+use host::human::format_seconds;
 use performance::critical_path::TimeBreakdown;
 use performance::series::RunSeries;
 use record::evidence::NoteKind;
@@ -34,7 +35,7 @@ use crate::html::VerdictSeverity;
 use crate::run::{death, idle, timeline};
 use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
-use crate::text::{format_seconds, humanise_units};
+use crate::text::humanise_units;
 
 pub use evidence::format_labelled;
 

@@ -3,7 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod wording;
 
-use host::human::{count_with_noun, format_percent, format_thousands};
+use host::human::{count_with_noun, format_percent, format_seconds, format_thousands};
 use performance::critical_path::{
     Lapse, LapseKind, OperationShares, Queue, Share, Shares, TimeBreakdown, Wait,
 };
@@ -16,7 +16,6 @@ use super::curves::format_millis;
 use super::labels::HostLabels;
 use crate::glossary::checked_glossary_term;
 use crate::table::wrap_text;
-use crate::text::format_seconds;
 
 const SHARES_MAX: usize = 6;
 /// Smaller shares are listed together.

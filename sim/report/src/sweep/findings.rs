@@ -189,7 +189,7 @@ fn format_failed_seeds(suite: &ScenarioSweepReport, named: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use sweep::kind::FailureKindKey;
+    use sweep::known::FailureKindKey;
 
     use super::*;
     use crate::sweep::suite::FailureGroup;

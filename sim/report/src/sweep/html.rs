@@ -7,6 +7,7 @@ mod metrics;
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
+use host::human::format_seconds;
 use runner::error::Error;
 use runner::files::{check_writable, write_atomically};
 use seed::outcome::{FailureClass, exit};
@@ -22,7 +23,7 @@ use crate::html::{
     sortable_table,
 };
 use crate::terminal::{ColourMode, print_stderr};
-use crate::text::{format_seconds, format_thousands};
+use crate::text::format_thousands;
 
 /// The report's section for one scenario.
 struct ScenarioReportSection {

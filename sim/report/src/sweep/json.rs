@@ -11,7 +11,7 @@ use seed::outcome::{FaultTally, exit};
 use serde::Serialize;
 use sweep::baseline::BaselineComparison;
 use sweep::coverage::StateFaultCoverage;
-use sweep::kind::FailureKindKey;
+use sweep::known::FailureKindKey;
 use sweep::search::SiteTotals;
 use sweep::tally::{RecurringNote, SurvivedCrashes};
 use sweep::{SweepResult, SweepTally};

@@ -1,12 +1,12 @@
 //! Says why a seed of a sweep failed, in the same words for the terminal and for CI.
 
+use host::human::format_seconds;
 use seed::scenario::Scenario;
 use sweep::tally::FailureExample;
 
 use crate::run::death;
 use crate::run::labels::HostLabels;
 use crate::table::truncate_line;
-use crate::text::format_seconds;
 
 /// Leaves room for the violation in a message for CI.
 const FIRST_FAILURE_CHARS_MAX: usize = 220;

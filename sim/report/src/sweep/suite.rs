@@ -3,7 +3,7 @@
 use runner::origin::RunProvenance;
 use seed::outcome::exit;
 use sweep::SweepResult;
-use sweep::kind::FailureKindKey;
+use sweep::known::FailureKindKey;
 use sweep::tally::FailuresOfCause;
 
 use super::failures::describe_cause;

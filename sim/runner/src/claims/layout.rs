@@ -176,7 +176,7 @@ mod tests {
         );
         assert_eq!(texts[1], "d.toml:8:9: table.0.row.1.cells: unknown row `1 nobody`");
         assert_eq!(texts.len(), 2);
-        let text = "title = \"T\"\n[[explanation]]\nof = \"x\"\ndocument = \"{1 nobody}\"\n";
+        let text = "title = \"T\"\n[[explanation]]\nof = \"x\"\nreport = \"{1 nobody}\"\n";
         let problems = ReportLayout::read("d.toml", text, &[]).unwrap_err();
         let texts: Vec<String> = problems.iter().map(|p| p.text.clone()).collect();
         assert_eq!(texts, ["unknown row `1 nobody`", "an explanation needs `holds`"]);

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use events::FileAccess;
 use seed::scenario::Scenario;
 
-use crate::external_programs::Access;
 use crate::hash::short_hash;
 use crate::program_files::State;
 use crate::start_date::checkout_of;
@@ -28,7 +28,7 @@ pub(super) struct UsedFiles {
 }
 
 impl UsedFiles {
-    pub fn new(scenario: &Scenario, states: Vec<(String, Access, State)>) -> UsedFiles {
+    pub fn new(scenario: &Scenario, states: Vec<(String, FileAccess, State)>) -> UsedFiles {
         let hosts =
             scenario.node_settings().into_iter().chain(scenario.workload_settings().concat());
         let projects = hosts.filter_map(|it| it.get("project").cloned()).chain([String::new()]);
@@ -42,7 +42,7 @@ impl UsedFiles {
         let mut files = UsedFiles::default();
         for (path, access, state) in states {
             let name = path.rsplit('/').next().unwrap_or_default();
-            let is_code = access == Access::Read
+            let is_code = access == FileAccess::Read
                 && matches!(state, State::File { is_executable, .. } if is_executable || name.contains(".so"));
             let state = match state {
                 State::Unknown => continue,
@@ -59,7 +59,8 @@ impl UsedFiles {
                 let stem = name.split(".so").next().unwrap_or_default();
                 files.code.insert(fingerprint(stem, &(portable(&path) + &state)), path);
             } else {
-                let kind = if access == Access::FailedLookup { Access::Lookup } else { access };
+                let kind =
+                    if access == FileAccess::FailedLookup { FileAccess::Lookup } else { access };
                 files
                     .others
                     .insert(fingerprint(&format!("{kind:?} {}", portable(&path)), &state), path);

@@ -7,9 +7,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use events::FileAccess;
 use serde::{Deserialize, Serialize};
 
-use crate::external_programs::{Access, support};
+use crate::external_programs::support;
 use crate::hash::file_hash;
 
 /// A file that was only looked up is hashed up to this size. Python only looks up the source of a
@@ -34,31 +35,34 @@ pub enum State {
 }
 
 impl State {
-    pub fn now(path: &Path, access: Access) -> State {
+    pub fn now(path: &Path, access: FileAccess) -> State {
         let leads_to = |target: &Path| State::LeadsTo(target.display().to_string());
         match access {
-            Access::List | Access::AnyEntry => State::Names(names_in(path, |_| true)),
-            Access::Command => {
+            FileAccess::List | FileAccess::AnyEntry => State::Names(names_in(path, |_| true)),
+            FileAccess::Command => {
                 support().find_user_command(path).map_or(State::Absent, |it| leads_to(&it))
             }
-            Access::Read | Access::Lookup | Access::FailedLookup => match metadata(path, access) {
-                Some(it) if it.is_dir() => State::Directory,
-                Some(it) if it.is_symlink() => leads_to(&path.read_link().unwrap_or_default()),
-                Some(it) if it.is_file() => {
-                    let is_hashed = access == Access::Read || it.len() <= LOOKUP_HASH_BYTES_MAX;
-                    let hash = is_hashed.then(|| file_hash(path).ok()).flatten();
-                    State::File { size: it.len(), is_executable: it.mode() & 0o111 != 0, hash }
+            FileAccess::Read | FileAccess::Lookup | FileAccess::FailedLookup => {
+                match metadata(path, access) {
+                    Some(it) if it.is_dir() => State::Directory,
+                    Some(it) if it.is_symlink() => leads_to(&path.read_link().unwrap_or_default()),
+                    Some(it) if it.is_file() => {
+                        let is_hashed =
+                            access == FileAccess::Read || it.len() <= LOOKUP_HASH_BYTES_MAX;
+                        let hash = is_hashed.then(|| file_hash(path).ok()).flatten();
+                        State::File { size: it.len(), is_executable: it.mode() & 0o111 != 0, hash }
+                    }
+                    // Programs see no real devices, pipes or sockets.
+                    _ => State::Absent,
                 }
-                // Programs see no real devices, pipes or sockets.
-                _ => State::Absent,
-            },
+            }
         }
     }
 
     /// The state that a run has seen at some time after `start`. The run reports its accesses when
     /// it ends, so what has changed since `start` may not be what it saw.
-    pub(super) fn seen_since(path: &Path, access: Access, start: SystemTime) -> State {
-        if matches!(access, Access::List | Access::AnyEntry) {
+    pub(super) fn seen_since(path: &Path, access: FileAccess, start: SystemTime) -> State {
+        if matches!(access, FileAccess::List | FileAccess::AnyEntry) {
             let period = start..SystemTime::now();
             return State::Names(names_in(path, |entry| !is_new_in(entry, &period)));
         }
@@ -76,10 +80,10 @@ impl State {
             it.is_file() && it.nlink() > 1 && is_old && !has_directory_changed()
         };
         let has_changed = match own {
-            _ if access == Access::Command => false,
-            Some(it) if access == Access::FailedLookup => is_changed_in(&it, &period),
+            _ if access == FileAccess::Command => false,
+            Some(it) if access == FileAccess::FailedLookup => is_changed_in(&it, &period),
             Some(it) => is_new_in(&it, &period) && !is_only_linked(&it),
-            None => access != Access::FailedLookup && has_directory_changed(),
+            None => access != FileAccess::FailedLookup && has_directory_changed(),
         };
         if has_changed { State::Unknown } else { state }
     }
@@ -108,14 +112,14 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    pub(super) fn of(path: &Path, access: Access) -> Option<Stamp> {
+    pub(super) fn of(path: &Path, access: FileAccess) -> Option<Stamp> {
         let it = metadata(path, access)?;
         Some(Stamp { inode: it.ino(), size: it.len(), ctime: (it.ctime(), it.ctime_nsec()) })
     }
 }
 
-fn metadata(path: &Path, access: Access) -> Option<Metadata> {
-    if access == Access::Read { path.metadata().ok() } else { path.symlink_metadata().ok() }
+fn metadata(path: &Path, access: FileAccess) -> Option<Metadata> {
+    if access == FileAccess::Read { path.metadata().ok() } else { path.symlink_metadata().ok() }
 }
 
 pub(super) fn names_in(

@@ -31,7 +31,7 @@ impl Project {
 
     /// Stores a run with these accesses. `meanwhile` happens before the run has reported them.
     /// Returns whether the run may be stored.
-    fn run(&self, accesses: &[(&str, Access)], meanwhile: impl FnOnce()) -> bool {
+    fn run(&self, accesses: &[(&str, FileAccess)], meanwhile: impl FnOnce()) -> bool {
         let mut files = self.open();
         files.clear().unwrap();
         // The times of files lag behind the clock by up to a timer tick.
@@ -68,8 +68,8 @@ fn whatever_a_lookup_shows_is_compared() {
     for (name, change) in changes {
         let project = Project::new("lookup", &["flag", "source"]);
         symlink("source", project.0.join("link")).unwrap();
-        let found = ["flag", "source", "link"].map(|it| (it, Access::Lookup));
-        project.run(&[&found[..], &[("missing", Access::FailedLookup)]].concat(), || ());
+        let found = ["flag", "source", "link"].map(|it| (it, FileAccess::Lookup));
+        project.run(&[&found[..], &[("missing", FileAccess::FailedLookup)]].concat(), || ());
         project.write("flag", "old");
         project.assert_changed(None);
         change(&project.0.join(name));
@@ -81,29 +81,31 @@ fn whatever_a_lookup_shows_is_compared() {
 fn file_that_changes_during_a_run_is_not_vouched_for() {
     let project = Project::new("meanwhile", &["edited", "replaced", "prepared", "removed", "d/a"]);
     let path = |name| project.0.join(name);
-    assert!(project.run(&[("edited", Access::Read)], || project.write("unrelated", "new")));
+    assert!(project.run(&[("edited", FileAccess::Read)], || project.write("unrelated", "new")));
     project.assert_changed(None);
-    assert!(!project.run(&[("edited", Access::Read)], || project.write("edited", "new")));
+    assert!(!project.run(&[("edited", FileAccess::Read)], || project.write("edited", "new")));
     project.assert_changed(Some("edited"));
     let replace = || fs::rename(path("prepared"), path("replaced")).unwrap();
-    project.run(&[("replaced", Access::Read)], replace);
+    project.run(&[("replaced", FileAccess::Read)], replace);
     project.assert_changed(Some("replaced"));
-    project.run(&[("removed", Access::Read)], || fs::remove_file(path("removed")).unwrap());
+    project.run(&[("removed", FileAccess::Read)], || fs::remove_file(path("removed")).unwrap());
     project.assert_changed(Some("removed"));
-    project.run(&[("created", Access::FailedLookup)], || project.write("created", "new"));
+    project.run(&[("created", FileAccess::FailedLookup)], || project.write("created", "new"));
     project.assert_changed(Some("created"));
     let link = || fs::hard_link(path("d/a"), path("link")).unwrap();
-    assert!(project.run(&[("d/a", Access::Read)], link));
-    project.run(&[("d", Access::Lookup)], || project.write("d/b", "new"));
+    assert!(project.run(&[("d/a", FileAccess::Read)], link));
+    project.run(&[("d", FileAccess::Lookup)], || project.write("d/b", "new"));
     project.assert_changed(None);
 }
 
 #[test]
 fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
     let read = ["app/main.py", "app/a.ini", "app/a.json"];
-    let python =
-        [&read.map(|it| (it, Access::Read))[..], &[("app", Access::List), ("", Access::List)]]
-            .concat();
+    let python = [
+        &read.map(|it| (it, FileAccess::Read))[..],
+        &[("app", FileAccess::List), ("", FileAccess::List)],
+    ]
+    .concat();
     let cases: [(&[_], &str, bool); 10] = [
         (&python, "app/fast.py", true),
         (&python, "app/package/__init__.py", true),
@@ -111,10 +113,10 @@ fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
         (&python, "app/summary.json", false),
         (&python, "app/other.toml", false),
         (&python, "Makefile", false),
-        (&[("conf.d", Access::List)], "conf.d/first.xml", true),
-        (&[("conf.d", Access::List)], "conf.d/.README.swp", false),
-        (&[("app", Access::AnyEntry), ("app/main.py", Access::Read)], "app/.env", true),
-        (&[("app", Access::AnyEntry)], "app/index.html", true),
+        (&[("conf.d", FileAccess::List)], "conf.d/first.xml", true),
+        (&[("conf.d", FileAccess::List)], "conf.d/.README.swp", false),
+        (&[("app", FileAccess::AnyEntry), ("app/main.py", FileAccess::Read)], "app/.env", true),
+        (&[("app", FileAccess::AnyEntry)], "app/index.html", true),
     ];
     for (accesses, name, is_stale) in cases {
         let project = Project::new("listing", &[&read[..], &["conf.d/README"]].concat());
@@ -131,7 +133,7 @@ fn new_name_in_a_listing_counts_if_the_program_may_use_it() {
 fn failed_lookups_beyond_the_limit_are_covered_by_their_directory() {
     let project = Project::new("limit", &["data/first"]);
     let names: Vec<_> = (0..2 * FAILED_LOOKUPS_MAX).map(|it| format!("data/{it}.tmp")).collect();
-    let accesses: Vec<_> = names.iter().map(|it| (it.as_str(), Access::FailedLookup)).collect();
+    let accesses: Vec<_> = names.iter().map(|it| (it.as_str(), FileAccess::FailedLookup)).collect();
     project.run(&accesses, || ());
     assert_eq!(project.open().stored.entries().count(), FAILED_LOOKUPS_MAX + 1);
     project.assert_changed(None);
@@ -145,7 +147,7 @@ fn output_of_the_sweep_in_a_copied_project_is_no_rebuild() {
     let project = Project::new("output", &["app/log.txt", "app/main.py", "config.json"]);
     for (name, is_rebuild) in [("app/log.txt", false), ("app/main.py", true), ("config.json", true)]
     {
-        let accesses = [("app", Access::AnyEntry), (name, Access::Read)];
+        let accesses = [("app", FileAccess::AnyEntry), (name, FileAccess::Read)];
         assert_eq!(project.run(&accesses, || project.write(name, "new")), !is_rebuild, "{name}");
     }
 }
@@ -154,10 +156,10 @@ fn output_of_the_sweep_in_a_copied_project_is_no_rebuild() {
 fn only_another_machine_may_have_other_system_files() {
     let project = Project::new("machines", &[]);
     let cases = [
-        ("/usr/lib/libgone.so", Access::Read, false),
-        ("/usr/local/lib/libgone.so", Access::Read, true),
-        ("/opt/gone/module.py", Access::Lookup, true),
-        ("/opt", Access::FailedLookup, false),
+        ("/usr/lib/libgone.so", FileAccess::Read, false),
+        ("/usr/local/lib/libgone.so", FileAccess::Read, true),
+        ("/opt/gone/module.py", FileAccess::Lookup, true),
+        ("/opt", FileAccess::FailedLookup, false),
     ];
     for (path, access, counts_elsewhere) in cases {
         let mut files = project.open();

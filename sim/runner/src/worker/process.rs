@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use seed::outcome::{FailureClass, exit};
 
+use super::WORKER_ARGV0;
 use super::child::WorkerHandshake;
 use crate::error::Error;
 use crate::parallel::ShouldStopFn;
@@ -25,10 +26,8 @@ use crate::program_files::require_same_programs;
 use crate::result_store::verify_and_strip_checksum;
 use crate::session::Session;
 
-/// `argv[0]` of every worker.
-pub(crate) const WORKER_ARGV0: &str = "worker";
 const MISSING_SERVE_CALL_MSG: &str =
-    "the program's `main` does not call `sweep::worker::serve_if_worker` first";
+    "the program's `main` does not call `kernel::sweep::serve_if_worker` first";
 /// How often the stop flag is checked while waiting for a response.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -1,6 +1,6 @@
 //! Fault actions on disks and their underlying devices. Each action is recorded under its plan
-//! entry, and ending a fault undoes only that entry's actions. The models are `model::disk`,
-//! `model::share` and the crate `filesystem`.
+//! entry, and ending a fault undoes only that entry's actions. The models are `hardware::disk`,
+//! `hardware::share` and the crate `filesystem`.
 
 use hardware::latent::{DamageCause, DamageKind};
 use hardware::tolerance::Budget;

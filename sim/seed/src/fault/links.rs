@@ -1,5 +1,5 @@
 //! Fault actions on links, the directed paths between two hosts. Each action is recorded under its
-//! plan entry, and ending a fault undoes only that entry's actions. The model is `model::link`.
+//! plan entry, and ending a fault undoes only that entry's actions. The model is `hardware::link`.
 
 use host::unit::{Rate, Ratio};
 

@@ -17,12 +17,8 @@ pub(crate) type ControlResults = BTreeMap<String, ControlResult>;
 impl History {
     /// Runs the checks that need the whole history. Returns the reasons why any of them could not
     /// decide.
-    pub fn conclude(&mut self, world: &World) -> Vec<String> {
-        self.conclude_with_controls(world, |_| ControlResults::new())
-    }
-
-    /// Like [`Self::conclude`]. `run_control` is called once for each control run that is needed.
-    pub(crate) fn conclude_with_controls(
+    /// `run_control` is called once for each control run that is needed.
+    pub(crate) fn conclude(
         &mut self,
         world: &World,
         mut run_control: impl FnMut(ControlRun) -> ControlResults,

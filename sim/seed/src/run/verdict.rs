@@ -55,7 +55,7 @@ pub(super) fn build_outcome(
     let load_began_at = load_began.unwrap_or(virtual_ns);
     world.env.series.finish(load_began_at..load_began_at + load_ns, virtual_ns);
     let breakdown = stop_tracing(virtual_ns);
-    let mut undecided = history.conclude_with_controls(&world, run_control);
+    let mut undecided = history.conclude(&world, run_control);
     let mut evidence = collect_evidence(scenario, &plan, &faults, (&world, &mut history, &report));
     // Collect metrics after `conclude`, so that deviations excused at the end are counted.
     let metrics = collect_metrics(&world, &history);

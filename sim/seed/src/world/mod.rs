@@ -1,5 +1,5 @@
 //! The simulated cluster of one run. [`World`] has one component for each resource. Each component
-//! keeps its state private and applies the rules in `model` to it:
+//! keeps its state private and applies the rules in `hardware` to it:
 //!
 //! | component | state |
 //! | --- | --- |

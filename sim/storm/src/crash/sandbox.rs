@@ -173,7 +173,7 @@ impl JobWorkload {
         let clock = host.clock();
         clock.sleep(job.delay).await;
         let start = clock.now();
-        let command = programs::run_with_listener(host.clone(), job.launch.clone(), listener);
+        let command = programs::run_program(host.clone(), job.launch.clone(), listener);
         let ending = match clock.timeout(job.timeout, command).await {
             Some(Ok(code)) => Ending::Exited(code),
             Some(Err(error)) => Ending::Aborted(error.to_string()),

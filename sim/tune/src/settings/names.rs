@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use runner::error::Error;
-use runner::library::{find_set_key, full_set_key};
+use runner::library::find_set_key;
 use seed::scenario::Scenario;
 
 use super::quantity::Quantity;
@@ -79,7 +79,7 @@ impl<'a> Names<'a> {
     pub(crate) fn for_set_flag(&self, name: &str) -> String {
         let qualified = self.files.qualify(name);
         let is_unique =
-            full_set_key(self.scenario, name) == full_set_key(self.scenario, &qualified);
+            find_set_key(self.scenario, name).ok() == find_set_key(self.scenario, &qualified).ok();
         if is_unique { name.into() } else { qualified }
     }
 

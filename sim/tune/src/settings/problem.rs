@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::doc::TomlDoc;
 use host::unit::DurationRange;
 use runner::error::Error;
-use runner::library::{find_set_key, full_set_key};
+use runner::library::find_set_key;
 use runner::session::Session;
 use seed::scenario::Scenario;
 
@@ -73,7 +73,7 @@ impl Problem {
         let mut names = Names::new(&scenario, &files);
 
         let set_keys: Vec<_> =
-            fixed.iter().filter_map(|(name, _)| full_set_key(&scenario, name)).collect();
+            fixed.iter().filter_map(|(name, _)| find_set_key(&scenario, name).ok()).collect();
         let Roles { choices, derivations, variation } =
             names.assign_roles(request, &defaults, &set_keys)?;
         let margin = f64::from(request.margin.0) / 1e6;
@@ -87,7 +87,7 @@ impl Problem {
         let derived = derivations.into_iter().map(derive).collect::<Result<Vec<_>, _>>()?;
         let duration = scalar(&written, "duration").unwrap_or_default();
         let sizes_load = |name: &String| {
-            let key = full_set_key(&scenario, name).unwrap_or_default();
+            let key = find_set_key(&scenario, name).ok().unwrap_or_default();
             let is_in_duration = |variable| duration.contains(&format!("{{{variable}}}"));
             key == "duration"
                 || key.starts_with("workload.")
@@ -105,7 +105,8 @@ impl Problem {
 
         // The cells set the chosen keys, and the variants have all bounds.
         fixed.retain(|(name, _)| {
-            full_set_key(&scenario, name)
+            find_set_key(&scenario, name)
+                .ok()
                 .is_none_or(|key| key != BOUNDS_KEY && !names.has_role(&key))
         });
         let bounds = merge_bounds(&scenario, defaults.bounds.iter().chain(&request.bounds))?;

@@ -120,9 +120,9 @@ impl TunableSystem {
         match overrides.remaining.first() {
             None => Ok(timing),
             Some((key, _)) if overrides.known_names.contains(&key.as_str()) => {
-                Err(usage_error(util::invalid!("`{key}` is given twice")))
+                Err(usage_error(invalid!("`{key}` is given twice")))
             }
-            Some((key, _)) => Err(usage_error(util::invalid!(
+            Some((key, _)) => Err(usage_error(invalid!(
                 "{} has no setting `{key}`; its settings are {}",
                 self.name,
                 overrides.known_names.join(", ")

@@ -4,7 +4,7 @@
 use events::HistoryEvent;
 use host::human::format_seconds;
 use judge::recorded::{Consistency, Dialect, JepsenEventType, Model, Options, Recording, Report};
-use judge::{JudgeError, Ruling, judge_recording};
+use judge::{JudgeError, Ruling};
 use record::event::ClientEvent;
 use record::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::Time;
@@ -130,13 +130,13 @@ impl HistoryVerdict {
         options.model = self.model;
         options.consistency = self.required_level.consistency();
         options.budget = SEARCH_STEPS_MAX;
-        match judge_recording(&recording, &options) {
+        match recording.judge(&options) {
             // The Kafka model checks its own anomalies instead of linearizability.
             Err(JudgeError::UnsupportedLevel(Model::Kafka, _))
                 if self.required_level == RequiredGuarantee::Linearizable =>
             {
                 options.consistency = None;
-                judge_recording(&recording, &options)
+                recording.judge(&options)
             }
             result => result,
         }

@@ -293,9 +293,8 @@ impl PerfettoWriter {
     }
 
     pub(super) fn finish(mut self, run: &Outcome) -> Result<(), Error> {
-        let outcome = &run;
         self.write_counters(&run.series.to_series());
-        for (fault, to_ns) in faults_with_end_times(outcome) {
+        for (fault, to_ns) in faults_with_end_times(run) {
             let args = PerfettoEventArgs::Fault {
                 hosts: fault.hosts.join(","),
                 text: fault_table_cells(fault).pop(),
@@ -303,7 +302,7 @@ impl PerfettoWriter {
             let event = PerfettoEvent::new("plan", &fault.kind, args);
             self.write_async_slice(SIMULATOR_PID, (fault.at, to_ns), event);
         }
-        for v in &outcome.violations {
+        for v in &run.violations {
             let event = PerfettoEvent::new(
                 "violation",
                 &v.check,

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use host::human::format_seconds;
 use record::evidence::{CheckEvidence, ViolationOperation};
 use seed::outcome::{Outcome, Verdict};
 
@@ -11,7 +12,7 @@ use super::RunReport;
 use crate::run::idle;
 use crate::table::{render_table, table_row, wrap_first_line, wrap_text};
 use crate::terminal::ColourMode;
-use crate::text::{count_with_noun, format_seconds};
+use crate::text::count_with_noun;
 
 /// The width at which sentences wrap.
 const WRAP_WIDTH: usize = 100;

@@ -1,12 +1,13 @@
 //! The end of a run's report: its cost, its origin and the next commands.
 
+use host::human::format_seconds;
 use runner::origin::RunProvenance;
 use seed::outcome::exit;
 use seed::run::{POLL_OVERHEAD_MAX_PPM, POLL_OVERHEAD_WARN_PPM};
 use util::shell::shell_quote;
 
 use super::{DigestVisibility, MetricFilter, RunReport, format_ppm_as_percent};
-use crate::text::{format_seconds, format_thousands};
+use crate::text::format_thousands;
 
 impl RunReport<'_> {
     pub(super) fn render_footer(&self) -> String {

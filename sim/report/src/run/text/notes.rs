@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use host::human::format_seconds;
 use record::evidence::{NoteKind, RunNote};
 use seed::outcome::Violation;
 
 use super::evidence::format_labelled;
 use crate::run::labels::HostLabels;
 use crate::table::{render_table, table_row};
-use crate::text::{count_with_noun, format_seconds};
+use crate::text::count_with_noun;
 
 /// A program that restarts may crash many times in the same way.
 const CRASHES_MAX: usize = 3;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use events::fatal_output::{is_fatal_message, is_rust_panic, is_trailer};
+use host::human::format_seconds;
 use host::program::PRINTED_PREFIX;
 use record::death::Death;
 use record::evidence::RunNote;
@@ -12,7 +13,7 @@ use seed::outcome::{FailureClass, Outcome, RunTraceLine, Violation};
 
 use crate::run::labels::HostLabels;
 use crate::run::relevance::looks_like_error;
-use crate::text::{format_seconds, truncate_with_ellipsis};
+use crate::text::truncate_with_ellipsis;
 
 /// The number of lines to quote, divided among the hosts.
 const LINES_MAX: usize = 8;

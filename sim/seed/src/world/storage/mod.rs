@@ -1,5 +1,5 @@
 //! Storage: the disk of each host, and the underlying block devices. The crate `filesystem` models a
-//! disk's contents, and `model::disk` the duration of operations. Rust nodes come in through
+//! disk's contents, and `hardware::disk` the duration of operations. Rust nodes come in through
 //! `node_io`, and Linux programs through `linux_io`. Both get the same files, cache and faults.
 //!
 //! Directory operations and truncation take effect immediately. A write goes to the page cache

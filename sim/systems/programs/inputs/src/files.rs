@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use host::settings::Settings;
-use programs::{ClientSettings, FileAccess, ImageSettings, NodeSettings, ProjectSettings};
+use programs::{ClientSettings, ImageSettings, NodeSettings, ProjectSettings};
 use runner::external_programs::{
-    Access, FileAccesses, commands, has_command, has_external_programs, has_image,
+    FileAccesses, commands, has_command, has_external_programs, has_image,
 };
 use runner::hash::short_hash;
 use seed::registry::Params;
@@ -137,14 +137,6 @@ pub fn input_mounts(scenario: &Scenario, host: &str) -> Vec<PathBuf> {
 }
 
 pub(super) fn file_accesses_after(count: usize) -> FileAccesses {
-    let convert = |access| match access {
-        FileAccess::Read => Access::Read,
-        FileAccess::Lookup => Access::Lookup,
-        FileAccess::FailedLookup => Access::FailedLookup,
-        FileAccess::Command => Access::Command,
-        FileAccess::List => Access::List,
-        FileAccess::AnyEntry => Access::AnyEntry,
-    };
     let accesses = programs::file_accesses_after(count).into_iter();
-    accesses.map(|(path, access)| (path.display().to_string(), convert(access))).collect()
+    accesses.map(|(path, access)| (path.display().to_string(), access)).collect()
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use generic_workloads::common::mutex::lock;
 use generic_workloads::common::timing::next_retry_pause;
 use host::settings::Text;
-use programs::{ClientSettings, OutputLine, ProjectSettings, ServerContacts, run_with_listener};
+use programs::{ClientSettings, OutputLine, ProjectSettings, ServerContacts, run_program};
 use seed::service::ServiceEvent;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
@@ -90,7 +90,7 @@ impl FinalCommand {
             )?;
             launch.program.run = run;
             launch.record_contacts(&contacts);
-            let exit = run_with_listener(client.host.clone(), launch, listener).await;
+            let exit = run_program(client.host.clone(), launch, listener).await;
             exit.map_err(|error| error.to_string())
         };
         let how = match client.host.clock().timeout(limit, command).await {

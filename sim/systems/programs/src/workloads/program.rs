@@ -23,9 +23,7 @@ use host::program::ReadinessEvent;
 use host::settings::Text;
 use host::unit::DurationRange;
 use probe::Probe;
-use programs::{
-    ClientSettings, Launch, OutputLine, ProgramEvent, ProjectSettings, run_with_listener,
-};
+use programs::{ClientSettings, Launch, OutputLine, ProgramEvent, ProjectSettings, run_program};
 use record::event::OpOutcome;
 use seed::service::{ObservedAttempt, OpenRequest, ProbeStage, ServiceEvent};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
@@ -197,7 +195,7 @@ impl ClientProgramLoad {
         let exit = match self.prepare_launch(client, phase, op) {
             Ok(mut launch) => {
                 launch.record_contacts(&lock(&transcript).contacts);
-                client.throttle(run_with_listener(client.host.clone(), launch, listener)).await
+                client.throttle(run_program(client.host.clone(), launch, listener)).await
             }
             Err(why) => Err(std::io::Error::other(why)),
         };

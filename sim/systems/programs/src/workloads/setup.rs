@@ -8,7 +8,7 @@ use std::time::Duration;
 use host::program::ReadinessEvent;
 use host::settings::Text;
 use host::unit::show_duration;
-use programs::{ClientSettings, ProjectSettings, run_with_listener};
+use programs::{ClientSettings, ProjectSettings, run_program};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use util::Invalid;
 
@@ -70,7 +70,7 @@ impl Setup {
             &self.project,
         )?;
         loop {
-            let exit = run_with_listener(client.host.clone(), launch.clone(), Arc::new(|_| false));
+            let exit = run_program(client.host.clone(), launch.clone(), Arc::new(|_| false));
             match exit.await.map_err(|error| error.to_string())? {
                 0 => return Ok(()),
                 code => *exit_code = Some(code),
