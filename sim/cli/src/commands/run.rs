@@ -253,13 +253,13 @@ pub(crate) fn cmd_run(session: &Session, args: &RunArgs) -> Result<i32, Error> {
         }
         // A run with an observer always records a trace. Drop it, since none was requested.
         OutputFormat::Human if options.trace == Trace::Off => {
-            let &run = &Outcome { trace: Vec::new(), ..outcome.clone() };
+            let outcome = &Outcome { trace: Vec::new(), ..run.clone() };
             let mut findings = findings.clone();
             findings.detailed_trace = None;
             // Only the HTML report has asked for them.
             findings.needed_faults.take_if(|_| !findings.fails_without_faults);
             print_stdout(
-                &RunReport { outcome: &run, findings: &findings, ..page }.render_after_opening(),
+                &RunReport { outcome, findings: &findings, ..page }.render_after_opening(),
             );
         }
         OutputFormat::Human => print_stdout(&page.render_after_opening()),
