@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use config::text::transcode_to_utf8;
+use config::text::{is_damaged, transcode_to_utf8};
 
 use crate::error::{Error, Result};
 
@@ -41,33 +41,37 @@ impl Budget {
 
     /// Reads a YAML file, without its BOM and with LF line endings.
     pub fn read(&mut self, path: &Path) -> Result<String> {
-        self.read_with(path, |bytes| String::from_utf8(bytes).ok())
+        self.read_with(path, false)
     }
 
     /// Like [`Self::read`], for a file of variables. Compose passes on bytes that are not UTF-8, and
     /// the JSON of the engine's API replaces them.
     pub fn read_lossy(&mut self, path: &Path) -> Result<String> {
-        self.read_with(path, |bytes| Some(String::from_utf8_lossy(&bytes).into_owned()))
+        self.read_with(path, true)
     }
 
-    fn read_with(
-        &mut self,
-        path: &Path,
-        from_utf8: fn(Vec<u8>) -> Option<String>,
-    ) -> Result<String> {
+    fn read_with(&mut self, path: &Path, is_lossy: bool) -> Result<String> {
         let fail = |cause: &str| Error(format!("cannot read {}: {cause}", path.display()));
         let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| {
-                transcode_to_utf8(file).take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)
-            })
-            .map_err(|error| fail(&format!("{error}; create the file or correct the path")))?;
+        let not_text = || fail("it is not UTF-8, or UTF-16 with a BOM; convert it");
+        let limit = MAX_FILE_BYTES as u64 + 1;
+        let read = File::open(path).map(transcode_to_utf8).and_then(|mut text| {
+            if is_lossy {
+                text.lossy().take(limit).read_to_end(&mut bytes)
+            } else {
+                text.take(limit).read_to_end(&mut bytes)
+            }
+        });
+        read.map_err(|error| match is_damaged(&error) {
+            true => not_text(),
+            false => fail(&format!("{error}; create the file or correct the path")),
+        })?;
         if bytes.len() > MAX_FILE_BYTES {
             return Err(fail(&format!("it is over {} MiB; split it", MAX_FILE_BYTES >> 20)));
         }
         self.charge(bytes.len()).map_err(|cause| fail(&cause))?;
-        let text = from_utf8(bytes).filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| fail("it is not UTF-8, or UTF-16 with a BOM; convert it"))?;
+        let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+        let text = text.ok_or_else(not_text)?;
         Ok(text.replace("\r\n", "\n"))
     }
 }

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs_rw::{DecodingReader, MalformedError};
 
 use crate::problem::Problem;
 
@@ -52,18 +52,21 @@ pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
     let mut limited = transcode_to_utf8(file).take(FILE_MAX as u64 + 1);
-    limited.read_to_end(&mut bytes).map_err(io_error)?;
+    let is_cut_short = match limited.read_to_end(&mut bytes) {
+        Err(error) if !is_damaged(&error) => return Err(io_error(error)),
+        read => read.is_err(),
+    };
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
     }
-    let text = bytes_to_text(bytes)
+    let text = bytes_to_text(bytes, is_cut_short)
         .map_err(|(location, why)| error_at(format!("{name}:{location}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 
-/// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
+/// Validates decoded `bytes`, which may end where the file is damaged. The error contains the `line:column` of the first invalid byte, and a
 /// message.
-fn bytes_to_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
+fn bytes_to_text(bytes: Vec<u8>, is_cut_short: bool) -> Result<String, (String, String)> {
     let location = |before: &[u8]| {
         let line = before.iter().filter(|b| **b == b'\n').count() + 1;
         let last = before.rsplit(|b| *b == b'\n').next().unwrap_or_default();
@@ -74,11 +77,13 @@ fn bytes_to_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
              as UTF-8";
         return Err((location(&bytes[..at]), why.to_string()));
     }
-    String::from_utf8(bytes).map_err(|why| {
-        let valid_len = why.utf8_error().valid_up_to();
-        let text = format!("not UTF-8 after byte {valid_len}; save it as UTF-8");
-        (location(&why.as_bytes()[..valid_len]), text)
-    })
+    if is_cut_short {
+        return Err((
+            location(&bytes),
+            format!("not UTF-8 after byte {}; save it as UTF-8", bytes.len()),
+        ));
+    }
+    Ok(String::from_utf8(bytes).expect("the decoder yields UTF-8"))
 }
 
 /// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
@@ -109,11 +114,18 @@ impl<'a> LineIndex<'a> {
     }
 }
 
-/// Decodes `from` lazily to UTF-8 without a byte order mark. Invalid UTF-8 passes unchanged, so that the
-/// caller can say where it is.
-pub fn transcode_to_utf8(from: impl Read) -> impl BufRead {
-    BufReader::new(DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(from))
+/// Decodes `from` lazily to UTF-8 without a byte order mark. Reading fails where it [`is_damaged`].
+pub fn transcode_to_utf8(from: impl Read) -> DecodingReader<impl BufRead> {
+    DecodingReader::new(BufReader::new(from), encoding_rs::UTF_8.new_decoder())
 }
+
+/// Whether the error says that the input is not text in its encoding.
+pub fn is_damaged(error: &io::Error) -> bool {
+    MalformedError::wrapped_in(error).is_some()
+}
+
+/// What to tell the user then.
+pub const DAMAGED: &str = "not UTF-8, nor UTF-16 with a byte order mark; save it as UTF-8";
 
 #[cfg(test)]
 mod tests {
@@ -168,8 +180,9 @@ mod tests {
     }
 
     #[test]
-    fn damaged_utf16_keeps_a_mark_of_the_damage() {
-        assert_eq!(read_via_temp_file(b"\xff\xfe\x00\xd8a\0b"), Ok("\u{fffd}a\u{fffd}".into()));
+    fn damaged_utf16_is_rejected() {
+        assert!(read_error_for(b"\xff\xfea\0b").contains(":1:2: not UTF-8"));
+        assert!(read_error_for(b"\xff\xfe\x00\xd8a\0").contains(":1:1: not UTF-8"));
     }
 
     #[test]

@@ -2,8 +2,10 @@
 //! size. Whatever else a path leads to, such as `/dev/zero` or a core file, is refused early.
 
 use std::fs::File;
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
+
+use config::text::{DAMAGED, is_damaged, transcode_to_utf8};
 
 use crate::error::Error;
 
@@ -19,12 +21,12 @@ pub fn for_each_line(
 ) -> Result<(), Error> {
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
     let is_stream = !file.metadata().is_ok_and(|it| it.is_file());
-    let unreadable = |e| Error::unreadable_input(path, &e);
-    let mut reader = config::text::transcode_to_utf8(file);
+    let mut reader = BufReader::new(transcode_to_utf8(file));
     let mut line = Vec::new();
     for number in 1_u64.. {
         let invalid =
             |why: &str| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
+        let unreadable = |e| if is_damaged(&e) { invalid(DAMAGED) } else { Error::io(path, &e) };
         line.clear();
         while line.last() != Some(&b'\n') {
             let start = line.len();
@@ -44,7 +46,7 @@ pub fn for_each_line(
         if line.is_empty() {
             break;
         }
-        let text = str::from_utf8(&line).map_err(|_| invalid("not UTF-8; save it as UTF-8"))?;
+        let text = str::from_utf8(&line).map_err(|_| invalid(DAMAGED))?;
         visit(text.trim_end_matches(['\r', '\n'])).map_err(|why| invalid(&why))?;
     }
     Ok(())

@@ -25,7 +25,7 @@ mod values;
 pub use between::HostGroups;
 pub use entry::{FaultHead, FaultSpec, PlannedFault};
 pub(crate) use entry::{FaultPhase, FaultScope, draw_faults};
-pub use expect::ExpectedOutcome;
+pub use expect::{ExpectedOutcome, migrate_stored_setting};
 pub(crate) use names::{client_index, is_host_name, is_node_name};
 pub use params::shrink_candidates;
 pub use selector::Selector;

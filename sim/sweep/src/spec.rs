@@ -79,7 +79,9 @@ impl ScenarioRunSpec {
         while let Some(flag) = arguments.next() {
             let mut value = || arguments.next().cloned();
             match flag.as_str() {
-                "--set" => overrides.settings.push(split_setting(&value()?)?),
+                "--set" => overrides
+                    .settings
+                    .push(split_setting(&seed::plan::migrate_stored_setting(&value()?))?),
                 "--plan" => overrides.plan_path = Some(value()?.into()),
                 "--faults-only" => overrides.ignore_plan_settings = true,
                 "--plant" => overrides.injected_bugs.push(value()?),
@@ -291,6 +293,7 @@ mod tests {
             )
         };
         assert_eq!(parse(&["--weave", "7"]).unwrap().overrides.interleaving, 7);
+        assert_eq!(parse(&["--set", "atlas.forgets=1"]), parse(&["--set", "tolerates.forgets=1"]));
         assert_eq!([parse(&["--plant"]), parse(&["--unknown"])], [None, None]);
     }
 }

@@ -131,6 +131,13 @@ fn plan_of_format_2_opens_whole() {
 }
 
 #[test]
+fn a_stored_setting_gets_the_new_name_of_its_table() {
+    let text = "[expect]\ncheck = 'converged'\nclass = 'liveness'\nsets = ['atlas.forgets=1']";
+    let plan = Plan::parse("plan.toml", text, &crate::tank::builtin_registry(), 1).unwrap();
+    assert_eq!(plan.expect.unwrap().sets, ["tolerates.forgets=1"]);
+}
+
+#[test]
 fn plan_of_format_3_opens_whole() {
     let text = fs::read_to_string(released_sample_path("plan_3.toml")).unwrap();
     let registry = crate::tank::builtin_registry();

@@ -284,7 +284,7 @@ fn read_expect_table(reader: &mut SettingsReader<'_>) -> Option<ExpectedOutcome>
         check,
         class,
         plants: bugs,
-        sets,
+        sets: sets.iter().map(|set| super::migrate_stored_setting(set)).collect(),
         mute,
         weave: interleaving?,
         digest,

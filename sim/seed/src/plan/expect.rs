@@ -22,3 +22,10 @@ pub struct ExpectedOutcome {
     /// Hashes of the run's inputs, by name.
     pub envelope: BTreeMap<String, String>,
 }
+
+/// A `KEY=VALUE` that a plan or a sweep has stored, under today's name of the key.
+pub fn migrate_stored_setting(setting: &str) -> String {
+    setting
+        .strip_prefix("atlas.")
+        .map_or_else(|| setting.into(), |rest| format!("tolerates.{rest}"))
+}
