@@ -64,7 +64,7 @@ impl<'a> Replayer<'a> {
             scenario,
             self.registry,
             options,
-            Hooks { attachment: attachment, ..Hooks::default() }.until(until),
+            Hooks { attachment, ..Hooks::default() }.until(until),
         )?;
         self.work.fetch_add(work_of(run.polls, run.syscalls), Ordering::Relaxed);
         Ok(run)

@@ -292,7 +292,7 @@ impl PlanReplayer<'_> {
         let is_late = || started.elapsed() >= self.timeout;
         let run = run_until(&self.scenario, self.session.registry, &options, &is_late)
             .map_err(|why| Error::invalid_at(self.plan_path, why))?;
-        run.map(|run| run).ok_or_else(|| self.timeout_error())
+        run.ok_or_else(|| self.timeout_error())
     }
 
     fn timeout_error(&self) -> Error {
@@ -316,7 +316,7 @@ impl PlanReplayer<'_> {
             if !settings.known.is_some_and(|it| it.excuses_kind_of(&SeedResult::of(run))) {
                 return Ok(false);
             }
-            if !self.is_expected_failure(&run) {
+            if !self.is_expected_failure(run) {
                 return Ok(true);
             }
             // Whether another cause is new is left to the seeds. One run is too little to tell.

@@ -119,7 +119,7 @@ impl Test {
 
     /// Runs a seed without reporting it.
     pub fn outcome_of(&self, seed: &str) -> Result<Outcome, Error> {
-        Ok(self.execute(&self.run_of_seed(seed)?)?)
+        self.execute(&self.run_of_seed(seed)?)
     }
 
     fn execute(&self, run: &Run) -> Result<Outcome, Error> {
@@ -154,8 +154,7 @@ impl Test {
 
     fn run_of_plan(&self, path: PathBuf) -> Result<Run, Error> {
         let command = self.command(PLAN_VARIABLE, &path.to_string_lossy());
-        let mut overrides = RunOverrides::default();
-        overrides.plan_path = Some(path);
+        let mut overrides = RunOverrides { plan_path: Some(path), ..Default::default() };
         overrides.merge_plan_settings();
         self.prepare(None, overrides, command)
     }

@@ -463,6 +463,6 @@ fn parse_polled_records(op: &RawOp<'_>) -> Result<Vec<(String, i64, Datum)>, Inv
             };
             records.iter().map(record).collect()
         }
-        _ => Err(wrong().into()),
+        _ => Err(wrong()),
     }
 }

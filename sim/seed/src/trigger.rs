@@ -69,7 +69,7 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
             "Instead of `event`: a regular expression. Each line of a server's output that it \
              matches is an occurrence.",
         ),
-        parse: |text, _| Ok(TriggerSource::printed(text)?),
+        parse: |text, _| TriggerSource::printed(text),
     },
     SourceKey {
         field: field(
@@ -79,7 +79,7 @@ pub(crate) const SOURCE_KEYS: &[SourceKey] = &[
              another, in which unprintable bytes are spaces. It occurs on the sender, when the \
              request has arrived and has no reply yet. `.` matches any request.",
         ),
-        parse: |text, _| Ok(nonempty_pattern(text).map(TriggerSource::Request)?),
+        parse: |text, _| nonempty_pattern(text).map(TriggerSource::Request),
     },
 ];
 

@@ -146,9 +146,7 @@ impl Application {
         self.volumes = mounts::settings(&self.project, images, &self.previous_images);
         self.images = images.clone();
         let has_commands = self.for_each_service(|application, service| {
-            Ok(application
-                .image_settings(service)
-                .has_test_commands(&application.project.directory)?)
+            application.image_settings(service).has_test_commands(&application.project.directory)
         })?;
         self.test_services = has_commands.into_iter().filter(|it| it.1).map(|it| it.0).collect();
         let servers = self.project.services.iter().filter(|it| !self.is_test_client(it));

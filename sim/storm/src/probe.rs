@@ -182,17 +182,17 @@ fn count(outcome: &Outcome, metrics: &[&str]) -> u64 {
 }
 
 fn unsuccessful_count(run: &Outcome) -> u64 {
-    count(&run, &["failures", "unknowns", "unfinished"])
+    count(run, &["failures", "unknowns", "unfinished"])
 }
 
 fn has_answered_all(run: &Outcome) -> bool {
-    count(&run, &["unknowns", "unfinished"]) == 0 && crash_note(run).is_none()
+    count(run, &["unknowns", "unfinished"]) == 0 && crash_note(run).is_none()
 }
 
 /// The clients of a replica that refuses writes may be the last to finish, which makes a run vacuous.
 fn has_passed(run: &Outcome) -> bool {
     match run.verdict {
-        Verdict::Vacuous => count(&run, &["acks"]) > 0 && has_answered_all(run),
+        Verdict::Vacuous => count(run, &["acks"]) > 0 && has_answered_all(run),
         verdict => verdict == Verdict::Pass,
     }
 }

@@ -86,14 +86,16 @@ pub struct RunOverrideArgs(pub RunOverrides);
 
 impl From<RunOverrideFlags> for RunOverrideArgs {
     fn from(flags: RunOverrideFlags) -> RunOverrideArgs {
-        let mut overrides = RunOverrides::default();
-        overrides.settings = flags.sets;
-        overrides.plan_path = flags.plan;
-        overrides.ignore_plan_settings = flags.faults_only;
-        overrides.injected_bugs = flags.plants;
-        overrides.muted_checks = flags.mute;
-        overrides.interleaving = flags.interleaving;
-        overrides.branch = flags.branch;
+        let mut overrides = RunOverrides {
+            settings: flags.sets,
+            plan_path: flags.plan,
+            ignore_plan_settings: flags.faults_only,
+            injected_bugs: flags.plants,
+            muted_checks: flags.mute,
+            interleaving: flags.interleaving,
+            branch: flags.branch,
+            ..Default::default()
+        };
         for (key, value) in flags.checks.scenario_settings() {
             overrides.settings.extend(value.map(|value| (format!("check.{key}"), value)));
         }

@@ -71,9 +71,15 @@ pub struct InconclusiveLimitArgs {
 
 impl From<InconclusiveLimitArgs> for InconclusiveTolerance {
     fn from(args: InconclusiveLimitArgs) -> InconclusiveTolerance {
-        let mut tolerance = InconclusiveTolerance::default();
-        tolerance.unknown_ratio_max = args.unknown_max;
-        tolerance.vacuous_ratio_max = args.vacuous_max;
-        tolerance
+        let tolerance = InconclusiveTolerance {
+            unknown_ratio_max: args.unknown_max,
+            vacuous_ratio_max: args.vacuous_max,
+            ..Default::default()
+        };
+        InconclusiveTolerance {
+            unknown_ratio_max: args.unknown_max,
+            vacuous_ratio_max: args.vacuous_max,
+            ..Default::default()
+        }
     }
 }

@@ -60,11 +60,13 @@ pub(crate) fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Erro
         runner::session::save_costs_of_run(session, &scenario, options.seed, &outcome.digest)?;
     let overrides = args.changes.with_costs(costs.as_deref());
     let interrupt = InterruptHandler::install()?;
-    let mut config = CauseSearchConfig::default();
-    config.branches_per_instant = args.branches;
-    config.instants_per_round = args.rungs;
-    config.rounds = args.rounds;
-    config.wall_time_budget = args.budget;
+    let config = CauseSearchConfig {
+        branches_per_instant: args.branches,
+        instants_per_round: args.rungs,
+        rounds: args.rounds,
+        wall_time_budget: args.budget,
+        ..Default::default()
+    };
     let Some(result) =
         find_cause_with_progress(session, &scenario, &options, &outcome, &config, &interrupt)?
     else {

@@ -142,14 +142,24 @@ fn named_value_parser<T: Copy + Send + Sync>(
 
 impl JudgeArgs {
     fn options(&self) -> Options {
-        let mut options = Options::default();
-        options.model = self.model;
-        options.init = self.init.clone();
-        options.consistency = self.consistency;
-        options.budget = self.budget;
-        options.failed_cas_compared = self.failed_cas == "mismatch";
-        options.nil_reads_any = self.nil_read == "any";
-        options
+        let options = Options {
+            model: self.model,
+            init: self.init.clone(),
+            consistency: self.consistency,
+            budget: self.budget,
+            failed_cas_compared: self.failed_cas == "mismatch",
+            nil_reads_any: self.nil_read == "any",
+            ..Default::default()
+        };
+        Options {
+            model: self.model,
+            init: self.init.clone(),
+            consistency: self.consistency,
+            budget: self.budget,
+            failed_cas_compared: self.failed_cas == "mismatch",
+            nil_reads_any: self.nil_read == "any",
+            ..Default::default()
+        }
     }
 }
 

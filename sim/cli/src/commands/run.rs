@@ -301,7 +301,7 @@ pub(crate) fn run_and_print(
             override_args: overrides.to_shell_arguments(),
             metric_filter: MetricFilter::Listed,
             series: Some(&series),
-            ..RunReport::new(session, name_or_path, &scenario, &run)
+            ..RunReport::new(session, name_or_path, &scenario, run)
         };
         match findings {
             None => report.render_opening(),

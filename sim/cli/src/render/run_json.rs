@@ -113,7 +113,7 @@ pub fn render_json(
             resources: resource_use(breakdown, series),
             lapses: &breakdown.lapses,
             omitted_lapses: breakdown.omitted_lapses,
-            cause: extras.cause.map(|it| cause::to_json(it, &run)),
+            cause: extras.cause.map(|it| cause::to_json(it, run)),
         }),
     })
 }

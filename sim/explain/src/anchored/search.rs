@@ -252,7 +252,7 @@ pub(super) fn run_round(
 }
 
 pub(super) fn is_expected(expect: &ExpectedOutcome, run: &Outcome, scenario: &Scenario) -> bool {
-    FailureIdentity::of(&run, scenario)
+    FailureIdentity::of(run, scenario)
         .is_some_and(|it| it.check == expect.check && it.class.word() == expect.class)
 }
 

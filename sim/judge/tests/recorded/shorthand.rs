@@ -30,9 +30,8 @@ pub fn expand_shorthand(short: &str) -> String {
 }
 
 pub fn options_for_consistency(level: Option<Consistency>) -> Options {
-    let mut options = Options::default();
-    options.consistency = level;
-    options
+    let options = Options { consistency: level, ..Default::default() };
+    Options { consistency: level, ..Default::default() }
 }
 
 pub fn judge_text(text: &str, options: &Options) -> Report {

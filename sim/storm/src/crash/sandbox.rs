@@ -110,8 +110,7 @@ pub(super) struct Job {
 impl Job {
     /// Prepares the command `line` to run in a copy of the current directory.
     pub fn new(line: &str, timeout: Duration) -> Result<Job, Invalid> {
-        let mut project = ProjectSettings::default();
-        project.copy_project = true;
+        let project = ProjectSettings { copy_project: true, ..Default::default() };
         programs::find(line)?;
         let mut launch = Launch::new(line, HOST, &Members { me: 0, all: Vec::new() }, &project)?;
         launch.program.ends_with_first = true;

@@ -254,8 +254,10 @@ impl ViolationExplainer<'_> {
         }
         let show = |index: &usize| {
             let operation = &operations[*index];
-            let mut shown = evidence::ViolationOperation::default();
-            shown.host = (self.host_name)(self.host_of_operation(*index));
+            let mut shown = evidence::ViolationOperation {
+                host: (self.host_name)(self.host_of_operation(*index)),
+                ..Default::default()
+            };
             if operation.is_initial() {
                 shown.host = "initial".to_string();
             }

@@ -126,10 +126,12 @@ impl HistoryVerdict {
     fn run_judge(&self, prepared: &PreparedHistory) -> Result<Report, JudgeError> {
         let mut recording = Recording::new(Dialect::Edn);
         prepared.events.iter().try_for_each(|(_, entry)| recording.push_event(entry.clone()))?;
-        let mut options = Options::default();
-        options.model = self.model;
-        options.consistency = self.required_level.consistency();
-        options.budget = SEARCH_STEPS_MAX;
+        let mut options = Options {
+            model: self.model,
+            consistency: self.required_level.consistency(),
+            budget: SEARCH_STEPS_MAX,
+            ..Default::default()
+        };
         match recording.judge(&options) {
             // The Kafka model checks its own anomalies instead of linearizability.
             Err(JudgeError::UnsupportedLevel(Model::Kafka, _))

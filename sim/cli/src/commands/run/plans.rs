@@ -60,7 +60,7 @@ pub(crate) fn keep_plan(
     (scenario, options): (&Arc<Scenario>, &Options),
     run: &Outcome,
 ) -> Result<(), Error> {
-    let plan = exact_replay_plan(session, overrides, scenario, options, &run)?;
+    let plan = exact_replay_plan(session, overrides, scenario, options, run)?;
     // First without anchors, so that an interrupt loses only those.
     if path.is_file() || !path.exists() {
         write_atomically(path, &plan.to_toml())?;

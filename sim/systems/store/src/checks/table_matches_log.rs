@@ -9,7 +9,7 @@
 //! section 6.3.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 
 use generic_checks::common::entry::{define_invariant, make_without_argument};
 use generic_checks::common::rule::BrokenRule;
@@ -38,7 +38,11 @@ impl Session {
 }
 
 fn hash_row(row: &Row) -> u64 {
-    let mut hasher = DefaultHasher::new();
+    #[expect(
+        clippy::disallowed_types,
+        reason = "its keys are fixed, and the hashes stay in the check"
+    )]
+    let mut hasher = std::hash::DefaultHasher::new();
     row.hash(&mut hasher);
     hasher.finish()
 }
