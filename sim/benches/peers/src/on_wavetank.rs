@@ -8,12 +8,14 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use seed::run::{Hooks, run_seed, Options, leak};
 use host::{Addr, Conn, DeliveryMode, Host, IoClass, Listener, Members, Receiver, Sender, Thread};
-use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use record::event::{ClientEvent, OpOutcome};
 use runner::library::Library;
-use seed::registry::{CheckDefinition, NoParams, PropertyKind, Registry, node, workload};
+use seed::check::{Check, CheckView, Finding, ObservedEvent};
+use seed::registry::{
+    CheckDefinition, NoParams, PropertyKind, Registry, define_node, define_workload,
+};
+use seed::run::{Hooks, Options, leak, run_seed};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 
 use crate::SeedRunner;
@@ -144,10 +146,12 @@ pub fn prepare(job: Job) -> SeedRunner {
         Ok(())
     };
     let registry = leak(Registry {
-        nodes: vec![node("echo", "Echoes each message.", &[], &[], |_| Ok(()), echo)],
-        workloads: vec![workload("job", "Runs one benchmark job.", |settings: JobSettings| {
-            Ok(ALL_JOBS[settings.job as usize])
-        })],
+        nodes: vec![define_node("echo", "Echoes each message.", &[], &[], |_| Ok(()), echo)],
+        workloads: vec![define_workload(
+            "job",
+            "Runs one benchmark job.",
+            |settings: JobSettings| Ok(ALL_JOBS[settings.job as usize]),
+        )],
         faults: faults::words(),
         checks: vec![CheckDefinition {
             word: "in_order",
@@ -161,7 +165,8 @@ pub fn prepare(job: Job) -> SeedRunner {
     let scenario = Arc::new(Library::builtin(registry).load("job", &[]).expect("a scenario"));
     Box::new(move |seed| {
         COMPLETED_OPS.store(0, Relaxed);
-        let outcome = run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).expect("runs");
+        let outcome =
+            run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).expect("runs");
         assert!(!outcome.failed(), "{:?}", outcome.violations);
         COMPLETED_OPS.load(Relaxed)
     })

@@ -94,7 +94,6 @@ impl From<RunOverrideFlags> for RunOverrideArgs {
             muted_checks: flags.mute,
             interleaving: flags.interleaving,
             branch: flags.branch,
-            ..Default::default()
         };
         for (key, value) in flags.checks.scenario_settings() {
             overrides.settings.extend(value.map(|value| (format!("check.{key}"), value)));

@@ -71,15 +71,9 @@ pub struct InconclusiveLimitArgs {
 
 impl From<InconclusiveLimitArgs> for InconclusiveTolerance {
     fn from(args: InconclusiveLimitArgs) -> InconclusiveTolerance {
-        let tolerance = InconclusiveTolerance {
-            unknown_ratio_max: args.unknown_max,
-            vacuous_ratio_max: args.vacuous_max,
-            ..Default::default()
-        };
         InconclusiveTolerance {
             unknown_ratio_max: args.unknown_max,
             vacuous_ratio_max: args.vacuous_max,
-            ..Default::default()
         }
     }
 }

@@ -65,7 +65,6 @@ pub(crate) fn cmd_cause(session: &Session, args: &CauseArgs) -> Result<i32, Erro
         instants_per_round: args.rungs,
         rounds: args.rounds,
         wall_time_budget: args.budget,
-        ..Default::default()
     };
     let Some(result) =
         find_cause_with_progress(session, &scenario, &options, &outcome, &config, &interrupt)?

@@ -142,15 +142,6 @@ fn named_value_parser<T: Copy + Send + Sync>(
 
 impl JudgeArgs {
     fn options(&self) -> Options {
-        let options = Options {
-            model: self.model,
-            init: self.init.clone(),
-            consistency: self.consistency,
-            budget: self.budget,
-            failed_cas_compared: self.failed_cas == "mismatch",
-            nil_reads_any: self.nil_read == "any",
-            ..Default::default()
-        };
         Options {
             model: self.model,
             init: self.init.clone(),
@@ -158,7 +149,6 @@ impl JudgeArgs {
             budget: self.budget,
             failed_cas_compared: self.failed_cas == "mismatch",
             nil_reads_any: self.nil_read == "any",
-            ..Default::default()
         }
     }
 }

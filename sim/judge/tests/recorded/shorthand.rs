@@ -30,7 +30,6 @@ pub fn expand_shorthand(short: &str) -> String {
 }
 
 pub fn options_for_consistency(level: Option<Consistency>) -> Options {
-    let options = Options { consistency: level, ..Default::default() };
     Options { consistency: level, ..Default::default() }
 }
 

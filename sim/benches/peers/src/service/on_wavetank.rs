@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use seed::run::{Hooks, run_seed, Options, leak};
 use runner::session::Session;
+use seed::run::{Hooks, Options, leak, run_seed};
 use wavetank_tokio as tokio;
 
 use super::{NODE_COUNT, PORT, addresses};
@@ -23,7 +23,8 @@ pub fn prepare() -> crate::SeedRunner {
     let registry = leak(sim.into_registry("service"));
     let scenario = Session::new(registry).load_scenario("service", &[]).expect("it is valid");
     Box::new(move |seed| {
-        run_seed(&scenario, registry, &Options::seed(seed), Hooks::default()).expect("the run has a verdict");
+        run_seed(&scenario, registry, &Options::seed(seed), Hooks::default())
+            .expect("the run has a verdict");
         COMPLETED_OPS.swap(0, Relaxed)
     })
 }
