@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 # Commands and flags of the release that no longer exist. The changelog must name each, in backquotes.
-REMOVED: tuple[str, ...] = ()
+REMOVED = os.environ.get("REMOVED", "").split()
 
 NOT_USER_PAGES = {"architecture.md", "internals.md", "invariants.md", "developing.md", "upgrading.md"}
 # Manifests, fragments that other files inherit, and scenarios that only an example's own binary can load.
