@@ -4,8 +4,6 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use config::text::{is_damaged, transcode_to_utf8};
-
 use crate::error::{Error, Result};
 
 /// Applies separately to YAML collections, `${...}`, and chains of `extends` and `include`.
@@ -53,25 +51,17 @@ impl Budget {
     fn read_with(&mut self, path: &Path, is_lossy: bool) -> Result<String> {
         let fail = |cause: &str| Error(format!("cannot read {}: {cause}", path.display()));
         let mut bytes = Vec::new();
-        let not_text = || fail("it is not UTF-8, or UTF-16 with a BOM; convert it");
-        let limit = MAX_FILE_BYTES as u64 + 1;
-        let read = File::open(path).map(transcode_to_utf8).and_then(|mut text| {
-            if is_lossy {
-                text.lossy().take(limit).read_to_end(&mut bytes)
-            } else {
-                text.take(limit).read_to_end(&mut bytes)
-            }
-        });
-        read.map_err(|error| match is_damaged(&error) {
-            true => not_text(),
-            false => fail(&format!("{error}; create the file or correct the path")),
-        })?;
+        File::open(path)
+            .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+            .map_err(|error| fail(&format!("{error}; create the file or correct the path")))?;
         if bytes.len() > MAX_FILE_BYTES {
             return Err(fail(&format!("it is over {} MiB; split it", MAX_FILE_BYTES >> 20)));
         }
         self.charge(bytes.len()).map_err(|cause| fail(&cause))?;
-        let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(not_text)?;
+        let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+        if (is_damaged && !is_lossy) || text.contains('\0') {
+            return Err(fail("it is not UTF-8, or UTF-16 with a BOM; convert it"));
+        }
         Ok(text.replace("\r\n", "\n"))
     }
 }

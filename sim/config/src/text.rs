@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use encoding_rs_rw::{DecodingReader, MalformedError};
+use encoding_rs::{Decoder, DecoderResult};
 
 use crate::problem::Problem;
 
@@ -115,13 +115,48 @@ impl<'a> LineIndex<'a> {
 }
 
 /// Decodes `from` lazily to UTF-8 without a byte order mark. Reading fails where it [`is_damaged`].
-pub fn transcode_to_utf8(from: impl Read) -> DecodingReader<impl BufRead> {
-    DecodingReader::new(BufReader::new(from), encoding_rs::UTF_8.new_decoder())
+pub fn transcode_to_utf8(from: impl Read) -> impl BufRead {
+    let decoder = Some(encoding_rs::UTF_8.new_decoder());
+    // Without `take`, `read_to_end` would bypass the buffer, and could offer less room than a character.
+    BufReader::new(Decoded { from: BufReader::new(from), decoder, is_damaged: false })
+        .take(u64::MAX)
+}
+
+/// The readers of the library's wrappers do not fit. `encoding_rs_io` replaces damage, so that two values
+/// of a history can become equal, and `encoding_rs_rw` holds back a short write to a watched file.
+struct Decoded<R> {
+    from: BufReader<R>,
+    /// `None` after the end of the input.
+    decoder: Option<Decoder>,
+    is_damaged: bool,
+}
+
+impl<R: Read> Read for Decoded<R> {
+    /// `out` is at least as large as the buffer of a `BufReader`, so any character fits.
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while let Some(decoder) = self.decoder.as_mut().filter(|_| !self.is_damaged) {
+            let input = self.from.fill_buf()?;
+            let is_last = input.is_empty();
+            let (result, read, written) =
+                decoder.decode_to_utf8_without_replacement(input, out, is_last);
+            self.from.consume(read);
+            self.is_damaged = matches!(result, DecoderResult::Malformed(..));
+            self.decoder.take_if(|_| is_last);
+            if written > 0 {
+                return Ok(written);
+            }
+        }
+        if self.is_damaged {
+            Err(io::Error::new(io::ErrorKind::InvalidData, DAMAGED))
+        } else {
+            Ok(0)
+        }
+    }
 }
 
 /// Whether the error says that the input is not text in its encoding.
 pub fn is_damaged(error: &io::Error) -> bool {
-    MalformedError::wrapped_in(error).is_some()
+    error.kind() == io::ErrorKind::InvalidData
 }
 
 /// What to tell the user then.

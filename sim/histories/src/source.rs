@@ -55,9 +55,9 @@ fn open_history_file(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn 
     let is_gzip = head == [0x1f, 0x8b];
     let bytes = BufReader::new(Cursor::new(head).chain(bytes));
     if is_gzip {
-        Ok(Box::new(BufReader::new(text::transcode_to_utf8(MultiGzDecoder::new(bytes)))))
+        Ok(Box::new(text::transcode_to_utf8(MultiGzDecoder::new(bytes))))
     } else {
-        Ok(Box::new(BufReader::new(text::transcode_to_utf8(bytes))))
+        Ok(Box::new(text::transcode_to_utf8(bytes)))
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 
 use config::doc::Problem;
-use config::text::{DAMAGED, ReadError, is_damaged};
+use config::text::ReadError;
 use seed::outcome::exit;
 use seed::run::RunError;
 
@@ -56,7 +56,6 @@ impl Error {
     /// An error for an input file that could not be read, or is not valid text.
     pub fn unreadable_input(path: &Path, error: &std::io::Error) -> Error {
         match error.kind() {
-            _ if is_damaged(error) => Error::invalid_at(path, DAMAGED),
             std::io::ErrorKind::InvalidData => Error::invalid_at(path, error),
             _ => Error::io(path, error),
         }

@@ -2,7 +2,7 @@
 //! size. Whatever else a path leads to, such as `/dev/zero` or a core file, is refused early.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::path::Path;
 
 use config::text::{DAMAGED, is_damaged, transcode_to_utf8};
@@ -21,7 +21,7 @@ pub fn for_each_line(
 ) -> Result<(), Error> {
     let file = File::open(path).map_err(|e| Error::io(path, &e))?;
     let is_stream = !file.metadata().is_ok_and(|it| it.is_file());
-    let mut reader = BufReader::new(transcode_to_utf8(file));
+    let mut reader = transcode_to_utf8(file);
     let mut line = Vec::new();
     for number in 1_u64.. {
         let invalid =
