@@ -36,7 +36,7 @@ pub enum Usage {
     RealMemory(u64),
 }
 
-/// What a host does in a run of its own.
+/// What a host does in a separate run.
 pub type IsolatedTask = Box<dyn FnOnce(Host) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
 
 /// Takes a task, and a value for the copy's [`Host::attachment`].

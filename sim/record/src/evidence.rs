@@ -1,6 +1,6 @@
 //! The evidence for a verdict: how much was checked, what could not be checked, and the operations
 //! behind a violation. Each check and workload reports its part after the run, and
-//! [`seed::run::run_with_evidence`] merges the parts.
+//! `seed::run::run_seed` merges the parts.
 //!
 //! Evidence is derived from events that are already in the digest, so it is not part of the digest.
 

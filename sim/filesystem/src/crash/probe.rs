@@ -1,5 +1,5 @@
 //! Lets the caller of a simulated run observe the file systems of its hosts, and decide the
-//! outcome of their power losses. Attach it with `run_with_attachment`.
+//! outcome of their power losses. Attach it with `Hooks::attach`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};

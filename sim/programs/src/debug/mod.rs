@@ -19,7 +19,7 @@ pub use debugger::Debugger;
 pub use events::{LogLine, LogSink, LogSource};
 pub use log::Log;
 
-/// What to record about the programs of a run. See `seed::run::run_with_attachment`.
+/// What to record about the programs of a run. See `seed::run::Hooks::attach`.
 ///
 /// With any options, a crash is reported with a backtrace.
 #[derive(Default)]
