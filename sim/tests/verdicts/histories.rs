@@ -93,6 +93,16 @@ fn violation_is_reported_with_its_prefix_and_a_diagram() {
 }
 
 #[test]
+fn text_in_another_encoding_is_rejected_with_its_line() {
+    let dir = scratch_dir("histories-latin1");
+    fs::write(dir.join("latin1"), [edn_history("1").as_bytes(), b"; \xe9t\xe9\n"].concat())
+        .unwrap();
+    let output = wait_for_exit(spawn_judge(&dir, "latin1"));
+    assert_eq!(output.status.code(), Some(65));
+    assert!(output.stderr.starts_with(b"error: latin1:6: not UTF-8"), "{output:?}");
+}
+
+#[test]
 fn truncated_file_is_rejected_without_affecting_other_files() {
     let dir = scratch_dir("histories-cut");
     let good = edn_history("1");
