@@ -21,10 +21,10 @@ use crate::program::{
 
 const CRASHING_EXAMPLE_SCENARIO: &str = "sim/tests/sweeps/fixtures/mortal.toml";
 
-/// Returns a command for the `mortal` example, which is built on first use.
+/// Returns a command for the node `mortal`, in an example that is built on first use.
 fn crashing_example_command() -> Command {
     static BINARY_PATH: OnceLock<PathBuf> = OnceLock::new();
-    let path = BINARY_PATH.get_or_init(|| build_example("mortal"));
+    let path = BINARY_PATH.get_or_init(|| build_example("misbehaving"));
     let mut command = Command::new(path);
     command.current_dir(project_root()).env_remove("MADSIM_TEST_SEED").env("NO_COLOR", "1");
     command

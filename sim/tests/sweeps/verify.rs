@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use crate::program::{build_example, project_root, run_wavetank};
 
 fn run_verify_on_leaky_example(arguments: &[&str]) -> Output {
-    Command::new(build_example("leaky"))
+    Command::new(build_example("misbehaving"))
         .args(["verify", "sim/tests/sweeps/fixtures/leaky.toml", "--seed", "3"])
         .args(arguments)
         .current_dir(project_root())
