@@ -9,6 +9,7 @@ use seed::outcome::exit;
 use sweep::{ResultsDirectory, SeedIsolation, Sweep, SweepConfig, SweepEvent};
 
 use crate::program;
+use crate::test_dir::TestDir;
 
 const SCENARIO_NAME: &str = "cold_start_elects";
 
@@ -32,6 +33,26 @@ fn threads_and_worker_processes_store_the_same_results() {
     program::run_json(&format!("sweep {SCENARIO_NAME} --seeds 0..40 --out {}", out.display()));
     let read = |path| std::fs::read_to_string(path).unwrap();
     assert_eq!(read(result.results_path), read(out.join("results.jsonl")));
+}
+
+/// Without `program_inputs`, the second sweep would reuse the pass of the first.
+#[test]
+fn changed_program_is_swept_again() {
+    let directory = TestDir::new("library_program");
+    let scenario = "title = 'test'\nprofile = 'ssd_lan'\nduration = '1s'\n\
+                    cluster = { hosts = 1, program = './start' }\n\
+                    workload = [{ kind = 'program', run = 'sleep 0.1', count = 1 }]\n\
+                    check = { always = [] }";
+    directory.write_file("s.toml", scenario);
+    let passed_count = |script| {
+        directory.write_file("start", script);
+        let mut config = SweepConfig::new(directory.0.join("s.toml").to_str().unwrap());
+        config.seeds = Some(0..1);
+        config.results_dir = ResultsDirectory::At(directory.0.join("results"));
+        Sweep::new(&new_session(), config).unwrap().run().unwrap().tally.passed_count()
+    };
+    assert_eq!(passed_count("#!/bin/sh\nsleep 99"), 1);
+    assert_eq!(passed_count("#!/bin/sh\nexit 1"), 0);
 }
 
 #[test]
