@@ -20,14 +20,11 @@
 use host::settings::Text;
 use host::unit::{Ratio, show_ratio};
 use seed::fault::properties::{FaultProperties, Onset};
-use seed::fault::{self, Fault, IoEffect};
+use seed::fault::{AfterFailedFsync, Fault, IoEffect};
 
 use crate::{format_of_path_phrase, io_fault};
 
 host::settings! {
-    /// What follows a failed fsync.
-    pub enum AfterFailedFsync { MarkedClean = "clean", Reverted = "reverts", KeepsFailing = "stays" }
-
     /// The parameters of `sync_error`.
     pub struct SyncErrorParams {
         /// Affects only files whose names start with this prefix. Empty means all files.
@@ -52,10 +49,5 @@ pub fn make_fault(p: SyncErrorParams) -> impl Fault {
         format_of_path_phrase(&p.under),
         p.after.word()
     );
-    let after = match p.after {
-        AfterFailedFsync::MarkedClean => fault::AfterFailedFsync::Clean,
-        AfterFailedFsync::Reverted => fault::AfterFailedFsync::Reverted,
-        AfterFailedFsync::KeepsFailing => fault::AfterFailedFsync::KeepsFailing,
-    };
-    io_fault("sync_error", detail, &p.under, IoEffect::FsyncError(p.share, after))
+    io_fault("sync_error", detail, &p.under, IoEffect::FsyncError(p.share, p.after))
 }

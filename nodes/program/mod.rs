@@ -29,7 +29,7 @@ use clap::FromArgMatches;
 use clap::error::ErrorKind;
 use host::real::ListenerLimits;
 use host::settings::{SettingField, Settings};
-use host::{Host, Members};
+use host::{Host, Invalid, Members};
 use tracing_subscriber::EnvFilter;
 
 /// The future of a running node.
@@ -37,7 +37,7 @@ type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
 /// The configuration of any node type, as a trait object.
 trait DynNodeConfig: Send {
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String>;
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid>;
     fn validate(&self) -> Result<(), String>;
     /// Returns the resource limits for client connections. The connection limit is below the node's
     /// own, so that the host evicts a connection that has sent no message before the node rejects a
@@ -47,7 +47,7 @@ trait DynNodeConfig: Send {
 }
 
 impl DynNodeConfig for store::Config {
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         Settings::set(self, name, text)
     }
 
@@ -65,7 +65,7 @@ impl DynNodeConfig for store::Config {
 }
 
 impl DynNodeConfig for broker::Config {
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         Settings::set(self, name, text)
     }
 

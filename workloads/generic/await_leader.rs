@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::common::per_run::PerRunWorkload;
 
@@ -35,7 +36,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Sends no requests. Ends the load phase once `deaths` processes have died and a leader elected \
     after that has remained for `lasts`.";
 
-pub fn make_workload(params: AwaitLeaderParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: AwaitLeaderParams) -> Result<impl Workload, Invalid> {
     let new_load = move || AwaitLeaderLoad { params: params.clone(), ..AwaitLeaderLoad::default() };
     Ok(PerRunWorkload { client_count: 1, new_load })
 }

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use host::Invalid;
 use host::settings::{Keyword, SettingField, Settings};
 use host::unit::{DurationRange, Ratio, Size, nanos};
 
@@ -205,7 +206,7 @@ impl<T: AppSettings> Settings for NodeConfig<T> {
         [Config::fields(), T::fields()].concat()
     }
 
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         match T::fields().iter().any(|field| field.name == name) {
             true => self.own.set(name, text),
             false => self.raft.set(name, text),

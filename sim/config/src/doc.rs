@@ -11,6 +11,7 @@ use std::rc::Rc;
 use host::settings::{SettingField, Settings, suggest_spelling};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use util::{Invalid, invalid};
 
 use crate::text::LineIndex;
 
@@ -423,7 +424,7 @@ impl<'a> SettingsReader<'a> {
         section: &str,
         suffix: &str,
         fields: &[SettingField],
-        set: &mut dyn FnMut(&str, &str) -> Result<(), String>,
+        set: &mut dyn FnMut(&str, &str) -> Result<(), Invalid>,
     ) {
         for field in fields {
             let key = self.declare_key(section, field.name);
@@ -448,7 +449,7 @@ impl<'a> SettingsReader<'a> {
                 // A `Setting` returns only text, which may already state the range.
                 let range = field.allowed.replace("..", " to ");
                 let is_complete = field.kind == "word" || why.contains(&range);
-                let text = if is_complete { why } else { format!("{why} (allowed: {range})") };
+                let text = if is_complete { why } else { invalid!("{why} (allowed: {range})") };
                 self.add_problem(&key, text);
             }
             self.effective.push(EffectiveSetting { key, value: text, origin: item.place });

@@ -10,6 +10,7 @@ use seed::check::{
 };
 use seed::registry::CheckDefinition;
 use seed::service::ServiceEvent;
+use util::Invalid;
 
 use crate::unwritten_keys::UnwrittenKeys;
 use crate::weak_history::HistoryShape;
@@ -67,7 +68,7 @@ impl Check for ReturnsOk {
         )
     }
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         let is_strict = !settings.allows_stale_reads
             && settings.consistency.as_deref().is_none_or(|level| level == "linearizable");
         self.unwritten_keys = is_strict.then(UnwrittenKeys::default);

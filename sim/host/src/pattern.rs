@@ -1,6 +1,7 @@
 //! Regular expressions that scenarios match against lines of output.
 
 use regex_lite::Regex;
+use util::{Invalid, invalid};
 
 use crate::settings::Setting;
 
@@ -36,9 +37,11 @@ impl Eq for LinePattern {}
 impl Setting for LinePattern {
     const KIND: &'static str = "pattern";
 
-    fn parse(text: &str, _: &'static str) -> Result<LinePattern, String> {
+    fn parse(text: &str, _: &'static str) -> Result<LinePattern, Invalid> {
         let regex = (!text.is_empty()).then(|| Regex::new(text)).transpose();
-        regex.map(LinePattern).map_err(|why| format!("`{text}` is not a regular expression: {why}"))
+        regex
+            .map(LinePattern)
+            .map_err(|why| invalid!("`{text}` is not a regular expression: {why}"))
     }
 
     fn show(&self) -> String {

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use util::{Invalid, invalid};
+
 use crate::unit::{self, DurationRange, Quantiles, Rate, Ratio, Size};
 
 /// The description of one setting, as printed by `explain`.
@@ -30,7 +32,7 @@ pub trait Settings: Default + Clone + Send + Sync + 'static {
     ///
     /// # Panics
     /// If there is no such field. Look the key up in `fields` first.
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String>;
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid>;
     /// Returns the field's value, in the format that `set` accepts.
     fn get(&self, name: &str) -> Option<String>;
 }
@@ -41,7 +43,7 @@ impl<A: Settings, B: Settings> Settings for (A, B) {
         A::fields().into_iter().chain(B::fields()).collect()
     }
 
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         if self.0.get(name).is_some() { self.0.set(name, text) } else { self.1.set(name, text) }
     }
 
@@ -58,7 +60,7 @@ pub trait Setting: Sized {
     /// allow only a subset.
     const WORDS: &'static str = "";
     /// Parses `text`, and validates it against `allowed`.
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String>;
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid>;
     /// Formats the value as text that `parse` accepts.
     fn show(&self) -> String;
 }
@@ -75,7 +77,7 @@ pub struct Text(pub String);
 /// Parses the minimum and maximum from `allowed`, if it is a range.
 fn parse_allowed_range<T>(
     allowed: &str,
-    parse: impl Fn(&str) -> Result<T, String>,
+    parse: impl Fn(&str) -> Result<T, Invalid>,
 ) -> Option<(T, T)> {
     let (low, high) = allowed.split_once("..")?;
     Some((
@@ -88,25 +90,25 @@ fn check_range<T: PartialOrd + Copy>(
     value: T,
     text: &str,
     allowed: &'static str,
-    parse: impl Fn(&str) -> Result<T, String>,
-) -> Result<T, String> {
+    parse: impl Fn(&str) -> Result<T, Invalid>,
+) -> Result<T, Invalid> {
     match parse_allowed_range(allowed, parse) {
         Some((low, high)) if value < low || value > high => {
             let range = allowed.replace("..", " to ");
-            Err(format!("`{}` is out of range; allowed: {range}", text.trim()))
+            Err(invalid!("`{}` is out of range; allowed: {range}", text.trim()))
         }
         _ => Ok(value),
     }
 }
 
-fn parse_count(text: &str) -> Result<u64, String> {
+fn parse_count(text: &str) -> Result<u64, Invalid> {
     let clean: String = text.trim().chars().filter(|c| *c != '_').collect();
-    clean.parse().map_err(|_| format!("`{}` is not a whole number", text.trim()))
+    clean.parse().map_err(|_| invalid!("`{}` is not a whole number", text.trim()))
 }
 
 impl Setting for Duration {
     const KIND: &'static str = "duration";
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
         let all = (Duration::ZERO, Duration::MAX);
         let range = parse_allowed_range(allowed, unit::parse_duration).unwrap_or(all);
         check_range(
@@ -123,7 +125,7 @@ impl Setting for Duration {
 
 impl Setting for DurationRange {
     const KIND: &'static str = "duration range";
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
         let span = unit::parse_duration_range(text)?;
         check_range(span.min, text, allowed, unit::parse_duration)?;
         check_range(span.max, text, allowed, unit::parse_duration)?;
@@ -136,7 +138,7 @@ impl Setting for DurationRange {
 
 impl Setting for Size {
     const KIND: &'static str = "size";
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
         let range =
             parse_allowed_range(allowed, unit::parse_size).unwrap_or((Size(0), Size(u64::MAX)));
         check_range(unit::parse_size_with_hint(text, range)?, text, allowed, unit::parse_size)
@@ -148,7 +150,7 @@ impl Setting for Size {
 
 impl Setting for Ratio {
     const KIND: &'static str = "share";
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
         check_range(unit::parse_ratio_with_hint(text, allowed)?, text, allowed, unit::parse_ratio)
     }
     fn show(&self) -> String {
@@ -162,7 +164,7 @@ macro_rules! quantities {
     ($($kind:ty: $name:literal, $read:expr, $show:expr;)*) => {
         $(impl Setting for $kind {
             const KIND: &'static str = $name;
-            fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+            fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
                 check_range($read(text)?, text, allowed, $read)
             }
             fn show(&self) -> String {
@@ -179,7 +181,7 @@ quantities! {
 
 impl Setting for Quantiles {
     const KIND: &'static str = "quantiles";
-    fn parse(text: &str, _: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Self, Invalid> {
         unit::parse_quantiles(text)
     }
     fn show(&self) -> String {
@@ -189,7 +191,7 @@ impl Setting for Quantiles {
 
 /// Returns the keyword in `allowed` (`a|b`) that equals `text`. The error suggests the closest
 /// keyword.
-pub fn parse_keyword(text: &str, allowed: &'static str) -> Result<&'static str, String> {
+pub fn parse_keyword(text: &str, allowed: &'static str) -> Result<&'static str, Invalid> {
     let text = text.trim();
     if let Some(word) = allowed.split('|').find(|w| *w == text) {
         return Ok(word);
@@ -198,14 +200,14 @@ pub fn parse_keyword(text: &str, allowed: &'static str) -> Result<&'static str, 
     let misspelt = text.parse::<f64>().is_err();
     let near = suggest_spelling(text, allowed.split('|')).filter(|_| misspelt);
     let hint = near.map(|w| format!("; did you mean `{w}`?")).unwrap_or_default();
-    Err(format!("`{text}` is not one of {}{hint}", allowed.replace('|', ", ")))
+    Err(invalid!("`{text}` is not one of {}{hint}", allowed.replace('|', ", ")))
 }
 
 /// A boolean is written as `on` or `off`, or as TOML's `true` or `false`.
 impl Setting for bool {
     const KIND: &'static str = "word";
     const WORDS: &'static str = "on|off";
-    fn parse(text: &str, _: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Self, Invalid> {
         let toml_boolean = text.trim().parse();
         toml_boolean.or_else(|_| parse_keyword(text, Self::WORDS).map(|word| word == "on"))
     }
@@ -216,7 +218,7 @@ impl Setting for bool {
 
 impl Setting for Keyword {
     const KIND: &'static str = "word";
-    fn parse(text: &str, allowed: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, allowed: &'static str) -> Result<Self, Invalid> {
         parse_keyword(text, allowed).map(Keyword)
     }
     fn show(&self) -> String {
@@ -226,7 +228,7 @@ impl Setting for Keyword {
 
 impl Setting for Text {
     const KIND: &'static str = "text";
-    fn parse(text: &str, _: &'static str) -> Result<Self, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Self, Invalid> {
         Ok(Text(text.to_string()))
     }
     fn show(&self) -> String {
@@ -333,7 +335,7 @@ macro_rules! settings {
             const KIND: &'static str = "word";
             const WORDS: &'static str = concat!($( "|", $word ),+).split_at(1).1;
 
-            fn parse(text: &str, allowed: &'static str) -> ::std::result::Result<Self, String> {
+            fn parse(text: &str, allowed: &'static str) -> ::std::result::Result<Self, $crate::Invalid> {
                 let allowed = if allowed.is_empty() { Self::WORDS } else { allowed };
                 let word = $crate::settings::parse_keyword(text, allowed)?;
                 Ok(*Self::ALL.iter().find(|one| one.word() == word).expect("every allowed keyword is a variant of the enum"))
@@ -388,7 +390,7 @@ macro_rules! settings {
                 ]
             }
 
-            fn set(&mut self, name: &str, text: &str) -> ::std::result::Result<(), String> {
+            fn set(&mut self, name: &str, text: &str) -> ::std::result::Result<(), $crate::Invalid> {
                 match name {
                     $( stringify!($field) => {
                         self.$field = <$kind as $crate::settings::Setting>::parse(
@@ -467,7 +469,7 @@ mod tests {
             [s.set("thread", "raf"), s.set("word", "raf")],
             [Err(why.into()), Err(why.into())]
         );
-        assert_eq!(s.set("other", "wal").unwrap_err(), "`wal` is not one of raft, apply");
+        assert_eq!(s.set("other", "wal").unwrap_err(), "`wal` is not one of raft, apply".into());
         let described: Vec<_> =
             TestSettings::fields().iter().map(|f| (f.kind, f.allowed)).collect();
         let all = ("word", "raft|wal|apply");

@@ -7,6 +7,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use util::{Invalid, invalid};
+
 const SECOND_UNIT: (&str, u64) = ("s", 1_000_000_000);
 const TIME_UNITS: [(&str, u64); 7] = [
     ("ns", 1),
@@ -117,14 +119,14 @@ fn parse_quantity(
     units: &[(&str, u64)],
     example: &str,
     allowed: RangeInclusive<u64>,
-) -> Result<u64, String> {
+) -> Result<u64, Invalid> {
     let text = text.trim();
     let digits_end =
         text.find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '_')).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits_end);
     let unit = unit.trim();
     if number.is_empty() {
-        return Err(format!(
+        return Err(invalid!(
             "`{text}` is not a number with a unit; write for example \"{example}\""
         ));
     }
@@ -148,13 +150,13 @@ fn parse_quantity(
             Some((unit, _)) => format!("; write \"{number}{unit}\""),
             None => String::new(),
         };
-        return Err(format!("`{text}` has no unit{advice} (units: {})", known.join(" ")));
+        return Err(invalid!("`{text}` has no unit{advice} (units: {})", known.join(" ")));
     }
     let Some(&(_, scale)) = units.iter().find(|u| u.0 == unit) else {
-        return Err(format!("`{unit}` is not a valid unit here (units: {})", known.join(" ")));
+        return Err(invalid!("`{unit}` is not a valid unit here (units: {})", known.join(" ")));
     };
     scale_decimal(number, scale)
-        .ok_or_else(|| format!("`{text}` is too large, too precise or not a valid number"))
+        .ok_or_else(|| invalid!("`{text}` is too large, too precise or not a valid number"))
 }
 
 /// Multiplies a decimal such as `1.25` by `scale`, exactly. Returns `None` if the result is not an
@@ -180,18 +182,18 @@ fn scale_decimal(number: &str, scale: u64) -> Option<u64> {
 }
 
 /// Parses a duration such as `1.5ms`.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, Invalid> {
     parse_quantity(text, &TIME_UNITS, "75ms", UNBOUNDED_RANGE).map(Duration::from_nanos)
 }
 
 /// Parses a point in virtual time, in nanoseconds. Accepts a duration (`1.25s`), or seconds as
 /// timelines print them (`1.445 976`).
-pub fn parse_instant(text: &str) -> Result<u64, String> {
+pub fn parse_instant(text: &str) -> Result<u64, Invalid> {
     let clean = text.replace(' ', "");
     let bare = !clean.is_empty() && clean.chars().all(|c| c.is_ascii_digit() || c == '.');
     match bare {
         true if clean.contains('.') => parse_duration(&format!("{clean}s")).map(nanos),
-        true => Err(format!("`{text}` has no unit; write \"{clean}s\"")),
+        true => Err(invalid!("`{text}` has no unit; write \"{clean}s\"")),
         false => parse_duration(&clean).map(nanos),
     }
 }
@@ -201,35 +203,35 @@ pub fn parse_instant(text: &str) -> Result<u64, String> {
 pub fn parse_duration_with_hint(
     text: &str,
     (low, high): (Duration, Duration),
-) -> Result<Duration, String> {
+) -> Result<Duration, Invalid> {
     parse_quantity(text, &TIME_UNITS, "75ms", nanos(low)..=nanos(high)).map(Duration::from_nanos)
 }
 
 /// Parses a size such as `8MiB` or `1MB`.
-pub fn parse_size(text: &str) -> Result<Size, String> {
+pub fn parse_size(text: &str) -> Result<Size, Invalid> {
     parse_quantity(text, &SIZE_UNITS, "8MiB", UNBOUNDED_RANGE).map(Size)
 }
 
 /// Parses a size. The range is only used to suggest a unit if it is missing, and is not enforced.
-pub fn parse_size_with_hint(text: &str, (low, high): (Size, Size)) -> Result<Size, String> {
+pub fn parse_size_with_hint(text: &str, (low, high): (Size, Size)) -> Result<Size, Invalid> {
     parse_quantity(text, &SIZE_UNITS, "8MiB", low.0..=high.0).map(Size)
 }
 
 /// Parses a rate such as `1GB/s`.
-pub fn parse_rate(text: &str) -> Result<Rate, String> {
+pub fn parse_rate(text: &str) -> Result<Rate, Invalid> {
     let Some(size) = text.trim().strip_suffix("/s") else {
-        return Err(format!("`{text}` is not a rate; write for example \"1GB/s\""));
+        return Err(invalid!("`{text}` is not a rate; write for example \"1GB/s\""));
     };
     parse_quantity(size, &SIZE_UNITS, "1GB/s", UNBOUNDED_RANGE).map(Rate)
 }
 
 /// Parses a fraction such as `2.5%` or `0.025`.
-pub fn parse_ratio(text: &str) -> Result<Ratio, String> {
+pub fn parse_ratio(text: &str) -> Result<Ratio, Invalid> {
     parse_ratio_with_hint(text, "")
 }
 
 /// Like [`parse_ratio`]. The error for more than 100% states `allowed`, unless that is empty.
-pub(crate) fn parse_ratio_with_hint(text: &str, allowed: &str) -> Result<Ratio, String> {
+pub(crate) fn parse_ratio_with_hint(text: &str, allowed: &str) -> Result<Ratio, Invalid> {
     let allowed = if allowed.is_empty() { "0%..100%" } else { allowed };
     let text = text.trim();
     let (number, scale) = match text.strip_suffix('%') {
@@ -239,22 +241,22 @@ pub(crate) fn parse_ratio_with_hint(text: &str, allowed: &str) -> Result<Ratio, 
     match scale_decimal(number, scale) {
         Some(ppm) if ppm <= 1_000_000 => Ok(Ratio(ppm as u32)),
         Some(_) => {
-            Err(format!("`{text}` is more than 100%; allowed: {}", allowed.replace("..", " to ")))
+            Err(invalid!("`{text}` is more than 100%; allowed: {}", allowed.replace("..", " to ")))
         }
-        None => Err(format!(
+        None => Err(invalid!(
             "`{text}` is not a percentage or fraction; write for example \"25%\" or 0.25"
         )),
     }
 }
 
 /// Parses a range such as `150ms..300ms`, or a single duration.
-pub fn parse_duration_range(text: &str) -> Result<DurationRange, String> {
+pub fn parse_duration_range(text: &str) -> Result<DurationRange, Invalid> {
     let (min, max) = match text.split_once("..") {
         Some((a, b)) => (parse_duration(a)?, parse_duration(b)?),
         None => (parse_duration(text)?, parse_duration(text)?),
     };
     if min > max {
-        return Err(format!(
+        return Err(invalid!(
             "`{text}` has its bounds reversed; write \"{}..{}\"",
             show_duration(max),
             show_duration(min)
@@ -265,7 +267,7 @@ pub fn parse_duration_range(text: &str) -> Result<DurationRange, String> {
 
 /// Parses quantiles such as `p0 60us, p50 90us, p99.9 2ms, p100 5ms`, or a uniform distribution
 /// such as `30ms..40ms`.
-pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
+pub fn parse_quantiles(text: &str) -> Result<Quantiles, Invalid> {
     let example = "write for example \"p0 60us, p50 90us, p99 400us, p100 2ms\" or \"30ms..40ms\"";
     if text.contains("..") {
         let DurationRange { min, max } = parse_duration_range(text)?;
@@ -274,12 +276,12 @@ pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
     let mut points: Vec<(u32, u64)> = Vec::new();
     for part in text.split(',') {
         let Some((p, value)) = part.trim().strip_prefix('p').and_then(|r| r.split_once(' ')) else {
-            return Err(format!("`{}` is not a quantile; {example}", part.trim()));
+            return Err(invalid!("`{}` is not a quantile; {example}", part.trim()));
         };
         let ppm = parse_ratio(&format!("{p}%"))?.0;
         let value = nanos(parse_duration(value)?);
         if points.last().is_some_and(|last| last.0 >= ppm || last.1 > value) {
-            return Err(format!(
+            return Err(invalid!(
                 "quantiles must be in increasing order, but `{}` is not",
                 part.trim()
             ));
@@ -287,7 +289,7 @@ pub fn parse_quantiles(text: &str) -> Result<Quantiles, String> {
         points.push((ppm, value));
     }
     if points.len() < 2 || points[0].0 != 0 || points[points.len() - 1].0 != 1_000_000 {
-        return Err(format!("quantiles must start at p0 and end at p100; {example}"));
+        return Err(invalid!("quantiles must start at p0 and end at p100; {example}"));
     }
     Ok(Quantiles(points.into()))
 }

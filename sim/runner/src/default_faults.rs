@@ -105,8 +105,8 @@ pub fn default_faults(host_count: u64, load_end: Duration, failover: Duration) -
     faults
 }
 
-/// The partitions that leave some links working. They follow a test's own faults, whose positions were
-/// released without them.
+/// The partitions that leave some links working. They follow a test's own faults, which `fault.N`
+/// names by position.
 pub fn partial_partitions(host_count: u64, load_end: Duration, failover: Duration) -> Vec<Table> {
     let ms = |range| stretched(range, failover);
     let once = |kind| fault_during_load(kind, load_end, ms(100..2000), "20%");

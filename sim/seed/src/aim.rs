@@ -230,13 +230,13 @@ impl fmt::Display for Aim {
 impl Setting for Aim {
     const KIND: &'static str = "aim";
 
-    fn parse(text: &str, _: &'static str) -> Result<Aim, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Aim, Invalid> {
         let mut last_key = None;
         let steps = text.split_terminator(',').map(|step| AimStep::parse(step, &mut last_key));
         let steps = steps.collect::<Option<_>>();
         let aim = steps.map(|steps| Aim { steps });
         aim.filter(|aim| aim.faults().count() <= AIMED_FAULTS_MAX).ok_or_else(|| {
-            format!("`{text}` is not an aim; copy the whole value from the command that a search printed")
+            invalid!("`{text}` is not an aim; copy the whole value from the command that a search printed")
         })
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use host::{Event, Mono, Role};
 use performance::series::{DirectoryPeak, Quantity, SeriesRecorder};
 use record::evidence::{CheckEvidence, ViolationKind};
+use util::Invalid;
 
 use crate::Time;
 use crate::control::{ControlResult, ControlRun};
@@ -489,7 +490,7 @@ pub struct SteadyPeriod {
 /// A check's state and logic for one run.
 pub trait Check: Send {
     /// Applies the scenario's settings before the first event. An error names the invalid key.
-    fn configure(&mut self, _settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, _settings: &CheckSettings) -> Result<(), Invalid> {
         Ok(())
     }
 

@@ -39,6 +39,7 @@ use record::event::KernelEvent;
 use record::evidence::ViolationKind;
 use stall::SuspectedDeadlock;
 use supervision::Startup;
+use util::Invalid;
 use util::invariants::SelfCheck;
 
 use crate::Time;
@@ -118,7 +119,7 @@ impl FaultPlanEntry {
 }
 
 /// Builds the node again with some of its settings overridden.
-pub(crate) type ReconfigureNodeFn = Box<dyn Fn(&Params) -> Result<BootFn, String> + Send>;
+pub(crate) type ReconfigureNodeFn = Box<dyn Fn(&Params) -> Result<BootFn, Invalid> + Send>;
 
 /// The engine's configuration for one run.
 pub(crate) struct EngineConfig {

@@ -13,6 +13,7 @@ use host::settings::{SettingField, Settings};
 use host::simulated::services::ServiceSpec;
 use host::{Host, Members, Microbenchmark};
 use record::event::{ClientEvent, KernelEvent};
+use util::{Invalid, invalid};
 
 use crate::check::Check;
 pub use crate::check::PropertyKind;
@@ -30,9 +31,9 @@ pub type NodeFuture = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 /// Boots a node on a host.
 pub type BootFn = Arc<dyn Fn(Host, Members) -> NodeFuture + Send + Sync>;
 
-type ResultOrParamError<T> = Result<T, (String, String)>;
+type ResultOrParamError<T> = Result<T, (String, Invalid)>;
 type Factory<T> = Box<dyn Fn(&Params) -> ResultOrParamError<T> + Send + Sync>;
-type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), String> + Send + Sync>;
+type HostCountValidator = Box<dyn Fn(&Params, u64) -> Result<(), Invalid> + Send + Sync>;
 type ServiceFn = Box<dyn Fn(&Params) -> ServiceSpec + Send + Sync>;
 type ReadinessFn = Box<dyn Fn(&Params) -> Option<ReadinessCondition> + Send + Sync>;
 
@@ -102,28 +103,31 @@ impl<T> Definition<T> {
         &self,
         params: &Params,
         changes: &Params,
-    ) -> Result<T, String> {
+    ) -> Result<T, Invalid> {
         let names = || self.fields.iter().map(|field| field.name);
         if let Some(key) = changes.keys().find(|key| !names().any(|name| name == *key)) {
-            return Err(format!(
+            return Err(invalid!(
                 "`{}`: {}",
                 self.word,
                 unknown_name_error("setting", key, names())
             ));
         }
         let all = params.clone().into_iter().chain(changes.clone()).collect();
-        self.make(&all)
-            .map_err(|(key, why)| if key.is_empty() { why } else { format!("{key}: {why}") })
+        self.make(&all).map_err(
+            |(key, why)| {
+                if key.is_empty() { why } else { invalid!("{key}: {why}") }
+            },
+        )
     }
 
     /// Validates the value of one parameter, ignoring constraints that involve the others.
-    pub fn validate_param(&self, name: &str, text: &str) -> Result<(), String> {
+    pub fn validate_param(&self, name: &str, text: &str) -> Result<(), Invalid> {
         (self.validate_values)(&Params::from([(name.to_string(), text.to_string())]))
             .map_err(|(_, why)| why)
     }
 
     /// Validates the parameters for a cluster of `hosts` hosts.
-    pub fn validate_host_count(&self, params: &Params, hosts: u64) -> Result<(), String> {
+    pub fn validate_host_count(&self, params: &Params, hosts: u64) -> Result<(), Invalid> {
         self.host_count_validator.as_ref().map_or(Ok(()), |fits| fits(params, hosts))
     }
 
@@ -134,7 +138,7 @@ impl<T> Definition<T> {
     ) -> Definition<T> {
         let fits = move |params: &Params, hosts| {
             let config = parse_settings(params).map_err(|(_, why)| why)?;
-            fits(&config, hosts)
+            Ok(fits(&config, hosts)?)
         };
         Definition { host_count_validator: Some(Box::new(fits)), ..self }
     }
@@ -227,7 +231,7 @@ where
 {
     let make = move |params: &Params| {
         let config: C = parse_settings(params)?;
-        validate(&config).map_err(|why| (String::new(), why))?;
+        validate(&config).map_err(|why| (String::new(), why.into()))?;
         let run = run.clone();
         let boot: BootFn =
             Arc::new(move |host, members| Box::pin(run(host, config.clone(), members)));
@@ -240,7 +244,7 @@ where
 pub fn define_workload<C, W>(
     word: &'static str,
     about: &'static str,
-    make: fn(C) -> Result<W, String>,
+    make: fn(C) -> Result<W, Invalid>,
 ) -> Definition<Arc<dyn Workload>>
 where
     C: Settings,
@@ -274,7 +278,7 @@ host::settings! {
 }
 
 /// Constructs a check from its optional argument, such as `5s` in `leader_within(5s)`.
-pub type MakeCheck = fn(Option<&str>) -> Result<Box<dyn Check>, String>;
+pub type MakeCheck = fn(Option<&str>) -> Result<Box<dyn Check>, Invalid>;
 
 /// The definition of a check.
 pub struct CheckDefinition {

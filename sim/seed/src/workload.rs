@@ -15,6 +15,7 @@ use std::time::Duration;
 use host::settings::Setting;
 use host::{Host, Members};
 use record::event::{ClientEvent, OpOutcome};
+use util::{Invalid, invalid};
 
 use crate::control::FirstStart;
 use crate::mask::SkippedOps;
@@ -86,12 +87,12 @@ pub struct NodeHostSetting(pub u64);
 impl Setting for NodeHostSetting {
     const KIND: &'static str = "host";
 
-    fn parse(text: &str, _: &'static str) -> Result<NodeHostSetting, String> {
+    fn parse(text: &str, _: &'static str) -> Result<NodeHostSetting, Invalid> {
         let number = text.trim().strip_prefix('n').and_then(|n| n.parse().ok()).filter(|n| *n > 0);
         let number = number.or(text.is_empty().then_some(0));
         number
             .map(NodeHostSetting)
-            .ok_or_else(|| format!("`{text}` is not a host name; use a name such as n3"))
+            .ok_or_else(|| invalid!("`{text}` is not a host name; use a name such as n3"))
     }
 
     fn show(&self) -> String {

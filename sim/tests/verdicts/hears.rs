@@ -11,6 +11,7 @@ use seed::check::{
 use seed::outcome::Outcome;
 use seed::registry::{CheckDefinition, MakeCheck, Registry};
 use seed::run::{Hooks, Options, leak, run_seed};
+use util::Invalid;
 
 use crate::tank;
 
@@ -18,7 +19,7 @@ use crate::tank;
 struct UnfilteredCheck(Box<dyn Check>);
 
 impl Check for UnfilteredCheck {
-    fn configure(&mut self, settings: &seed::check::CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &seed::check::CheckSettings) -> Result<(), Invalid> {
         self.0.configure(settings)
     }
 
@@ -67,7 +68,9 @@ impl Check for UnfilteredCheck {
     }
 }
 
-fn make_unfiltered_check<const N: usize>(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_unfiltered_check<const N: usize>(
+    argument: Option<&str>,
+) -> Result<Box<dyn Check>, Invalid> {
     let check = (checks::definitions()[N].make)(argument)?;
     Ok(Box::new(UnfilteredCheck(check)))
 }

@@ -27,7 +27,7 @@ impl From<&str> for Invalid {
     }
 }
 
-/// The traits that users implement, such as `Setting` and `Check`, return only the text.
+/// A node's `validate` returns only the text.
 impl From<Invalid> for String {
     fn from(invalid: Invalid) -> String {
         invalid.0

@@ -1,4 +1,4 @@
-//! Small helpers that several crates of the simulator share. None knows about hosts or runs.
+//! Small helpers that several crates share. None knows about hosts or runs.
 
 pub mod certificates;
 pub mod directories;

@@ -8,6 +8,7 @@ use std::sync::{LazyLock, Mutex};
 
 use bytes::Bytes;
 use host::unit::{Ratio, Size};
+use util::Invalid;
 
 use crate::common::mutex::lock;
 
@@ -76,6 +77,7 @@ fn build_pattern_pool(ppm: u32) -> Vec<u8> {
 const SPLITMIX_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// One step of splitmix64.
+#[inline]
 pub fn splitmix64(state: u64) -> u64 {
     let mut z = state.wrapping_add(SPLITMIX_GAMMA);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -93,7 +95,7 @@ fn pseudo_random_bytes(len: usize) -> Vec<u8> {
 }
 
 /// Returns the minimum and maximum value size. If `value_max` is 0, both are `value`.
-pub fn value_size_range(value: Size, value_max: Size) -> Result<(u64, u64), String> {
+pub fn value_size_range(value: Size, value_max: Size) -> Result<(u64, u64), Invalid> {
     match value_max.0 {
         0 => Ok((value.0, value.0)),
         max if max < value.0 => {

@@ -4,6 +4,7 @@
 
 use seed::check::Check;
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::client::history::{HistoryCheck, RequiredGuarantee};
 use crate::common::entry::{define_invariant, reject_argument};
@@ -11,7 +12,7 @@ use crate::common::entry::{define_invariant, reject_argument};
 pub const CHECK_DEFINITION: CheckDefinition =
     define_invariant("the operations that clients print satisfy `check.consistency`", make_check);
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     reject_argument(argument)?;
     Ok(Box::new(HistoryCheck::new(RequiredGuarantee::FromScenario(None))))
 }

@@ -28,6 +28,7 @@ use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEve
 use seed::control::{ControlResult, ControlRun};
 use seed::registry::CheckDefinition;
 use slowdown::NormalLatencies;
+use util::Invalid;
 use warning::Warning;
 
 use crate::common::entry::{define_metric_group, make_without_argument};
@@ -210,7 +211,7 @@ impl Degradation {
 impl Check for Degradation {
     hears!(KernelEvent, ClientEvent, HistoryEvent, ReplyEvent, ProgramEvent; and meanings);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         let pattern = settings.maintenance_when.as_deref();
         self.maintenance_pattern = pattern.map(|it| LinePattern::parse(it, "")).transpose()?;
         Ok(())

@@ -18,6 +18,7 @@ use seed::Time;
 use seed::check::{Check, CheckView, Finding, LivenessStatus, Measure, ObservedEvent, PhaseTimes};
 use seed::command_runs::CommandRuns;
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::common::entry::define_liveness_check;
 use crate::common::metric;
@@ -34,7 +35,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let text = argument.ok_or("a percentage is required, for example `goodput_back(90%)`")?;
     let required_ratio = parse_ratio(text)?;
     if required_ratio.0 == 0 || required_ratio.0 > 1_000_000 {

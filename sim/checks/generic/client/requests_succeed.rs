@@ -15,6 +15,7 @@ use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
 use seed::service::ServiceEvent;
+use util::Invalid;
 
 use crate::common::entry::define_liveness_check;
 use crate::common::steady_state::{DelayLimit, EvidenceTexts, SteadyState};
@@ -95,7 +96,7 @@ impl Check for RequestsSucceed {
     violation_code!(steady_state or "");
     holds_in_steady_state!();
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }

@@ -5,6 +5,7 @@ use std::any::TypeId;
 use host::Event;
 use record::event::{KernelEvent, Phase};
 use seed::check::{Check, CheckView, EventFilter, Finding, ObservedEvent};
+use util::Invalid;
 
 use crate::common::entry::reject_argument;
 use crate::common::phase::starts_phase;
@@ -24,7 +25,7 @@ struct EventCounter<S> {
 pub fn event_count_check<E: Event>(
     argument: Option<&str>,
     predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     let event_types = const { &[TypeId::of::<KernelEvent>(), TypeId::of::<E>()] };
     event_count_check_except(argument, event_types, |_| false, predicate)
 }
@@ -36,7 +37,7 @@ pub fn event_count_check_except(
     event_types: &'static [TypeId],
     ignores: fn(&dyn Event) -> bool,
     predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     reject_argument(argument)?;
     Ok(Box::new(EventCounter {
         event_types,

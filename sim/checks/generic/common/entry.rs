@@ -2,6 +2,7 @@
 
 use seed::check::Check;
 use seed::registry::{CheckDefinition, MakeCheck, PropertyKind};
+use util::{Invalid, invalid};
 
 /// Creates a registry entry without a name. The list in the directory's `mod.rs` names it after its
 /// module.
@@ -36,7 +37,7 @@ pub const fn define_metric_group(about: &'static str, make: MakeCheck) -> CheckD
 /// Creates a check that takes no argument.
 pub fn make_without_argument<C: Check + Default + 'static>(
     argument: Option<&str>,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     reject_argument(argument).map(|()| Box::new(C::default()) as Box<dyn Check>)
 }
 
@@ -44,14 +45,14 @@ pub fn make_without_argument<C: Check + Default + 'static>(
 /// node of another kind has no snapshots or elections to count, which is not the same as zero.
 pub fn make_if_heard<C: Check + Default + 'static>(
     argument: Option<&str>,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     make_without_argument::<super::if_heard::IfHeard<C>>(argument)
 }
 
 /// Fails if the scenario passed an argument to the check.
-pub(crate) fn reject_argument(argument: Option<&str>) -> Result<(), String> {
+pub(crate) fn reject_argument(argument: Option<&str>) -> Result<(), Invalid> {
     let error = |text| format!("this check takes no argument; remove `({text})`");
-    argument.map_or(Ok(()), |text| Err(error(text)))
+    argument.map_or(Ok(()), |text| Err(error(text).into()))
 }
 
 /// Parses a required argument that must not be zero. Errors call it a `noun`, and show `example`.
@@ -59,12 +60,12 @@ pub fn parse_positive_argument<T: Default + PartialEq>(
     argument: Option<&str>,
     noun: &str,
     example: &str,
-    parse: impl FnOnce(&str) -> Result<T, String>,
-) -> Result<T, String> {
+    parse: impl FnOnce(&str) -> Result<T, Invalid>,
+) -> Result<T, Invalid> {
     let text = argument.ok_or_else(|| format!("a {noun} is required, for example `{example}`"))?;
     let value = parse(text)?;
     if value == T::default() {
-        return Err(format!("the {noun} must be greater than 0, for example `{example}`"));
+        return Err(invalid!("the {noun} must be greater than 0, for example `{example}`"));
     }
     Ok(value)
 }

@@ -8,6 +8,7 @@ use host::unit::{nanos, parse_duration, show_duration, show_millis};
 use record::evidence::{CheckEvidence, ViolationKind};
 use seed::Time;
 use seed::check::{CheckSettings, CheckView, Finding, SteadyPeriod};
+use util::{Invalid, invalid};
 
 use super::entry::parse_positive_argument;
 
@@ -21,7 +22,7 @@ pub struct SteadyState {
 }
 
 impl SteadyState {
-    pub fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    pub fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.period = settings.steady_state;
         if self.period.is_some_and(|period| period.length.is_zero()) {
             return Err("`check.steady_from` must be less than `duration`".into());
@@ -125,7 +126,7 @@ pub struct DelayLimit(std::time::Duration);
 
 impl DelayLimit {
     /// Parses the argument of `check`.
-    pub fn parse(check: &str, argument: Option<&str>) -> Result<DelayLimit, String> {
+    pub fn parse(check: &str, argument: Option<&str>) -> Result<DelayLimit, Invalid> {
         let example = format!("{check}(500ms)");
         parse_positive_argument(argument, "duration", &example, parse_duration).map(DelayLimit)
     }
@@ -135,13 +136,13 @@ impl DelayLimit {
     }
 
     /// Fails if the steady state is too short for any delay to exceed the limit.
-    pub fn check_fits(self, check: &str, settings: &CheckSettings) -> Result<(), String> {
+    pub fn check_fits(self, check: &str, settings: &CheckSettings) -> Result<(), Invalid> {
         let Some(period) = settings.steady_state.filter(|period| period.length <= self.0) else {
             return Ok(());
         };
         let key = if period.is_under_faults { "duration" } else { "recovery" };
         let length = show_duration(period.length);
-        Err(format!("`{check}({self})` cannot fail in a steady state of {length}; raise `{key}`"))
+        Err(invalid!("`{check}({self})` cannot fail in a steady state of {length}; raise `{key}`"))
     }
 }
 

@@ -316,7 +316,7 @@ pub(crate) fn cmd_storm(session: &Session, args: &StormArgs) -> Result<i32, Erro
     let sweep = Sweep::new(session, config)?;
     let reports = SweepOutputs {
         stdout_format: args.format,
-        // Released programs expect only seeds, but the comparison with a baseline is in the summary.
+        // The output has one object for each seed, but the comparison with a baseline is in the summary.
         prints_json_summary: baseline.is_some(),
         html_report,
         ci_reporter,

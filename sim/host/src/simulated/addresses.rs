@@ -6,6 +6,8 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use util::{Invalid, invalid};
+
 use crate::settings::Setting;
 
 /// After this many changes, a host has its first address again.
@@ -58,14 +60,14 @@ pub struct Networks(pub Vec<Attachment>);
 impl Setting for Networks {
     const KIND: &'static str = "text";
 
-    fn parse(text: &str, _: &'static str) -> Result<Networks, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Networks, Invalid> {
         let parse = |word: &str| {
             let (network, names) = word.split_once(':').unwrap_or((word, ""));
             let mut attachment = Attachment { network: network.into(), ..Attachment::default() };
             for name in names.split(',').filter(|name| !name.is_empty()) {
                 match name.parse() {
                     Ok(address) if attachment.address.replace(address).is_none() => {}
-                    Ok(_) => return Err(format!("`{word}` has more than one address")),
+                    Ok(_) => return Err(invalid!("`{word}` has more than one address")),
                     Err(_) => attachment.aliases.push(name.into()),
                 }
             }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use util::{Invalid, invalid};
+
 use super::addresses::Networks;
 use crate::settings::Setting;
 
@@ -125,7 +127,7 @@ impl RestartPolicy {
 impl Setting for RestartPolicy {
     const KIND: &'static str = "policy";
 
-    fn parse(text: &str, _: &'static str) -> Result<RestartPolicy, String> {
+    fn parse(text: &str, _: &'static str) -> Result<RestartPolicy, Invalid> {
         let limit = text.strip_prefix("on-failure:").and_then(|count| count.parse().ok());
         match text {
             "" => Ok(RestartPolicy::Unset),
@@ -135,7 +137,7 @@ impl Setting for RestartPolicy {
             _ if text == "on-failure" || limit.is_some() => {
                 Ok(RestartPolicy::OnFailure(limit.filter(|count| *count > 0)))
             }
-            _ => Err(format!(
+            _ => Err(invalid!(
                 "`{text}` is not a restart policy; write `no`, `on-failure`, `on-failure:COUNT` or \
                  `always`"
             )),
@@ -174,13 +176,13 @@ pub struct Dependencies(pub Vec<(String, StartCondition)>);
 impl Setting for Dependencies {
     const KIND: &'static str = "text";
 
-    fn parse(text: &str, _: &'static str) -> Result<Dependencies, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Dependencies, Invalid> {
         let parse = |word: &str| {
             let (group, condition) = word.split_once(':').unwrap_or((word, "ready"));
             Ok((group.to_string(), StartCondition::parse(condition, "")?))
         };
         let words = text.split([' ', ',', '\n']).filter(|word| !word.is_empty());
-        words.map(parse).collect::<Result<_, String>>().map(Dependencies)
+        words.map(parse).collect::<Result<_, Invalid>>().map(Dependencies)
     }
 
     fn show(&self) -> String {

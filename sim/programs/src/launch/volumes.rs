@@ -234,8 +234,8 @@ mod tests {
 
     use super::*;
 
-    fn parsed(word: &str) -> Result<Volume, String> {
-        Ok(parse_one(word, Path::new("/"))?)
+    fn parsed(word: &str) -> Result<Volume, Invalid> {
+        parse_one(word, Path::new("/"))
     }
 
     #[test]

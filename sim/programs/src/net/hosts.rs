@@ -8,6 +8,7 @@ use host::Host;
 use host::settings::Setting;
 pub use host::simulated::addresses::Route;
 use host::simulated::addresses::{dynamic_address, owner_of_dynamic_address};
+use util::Invalid;
 
 use crate::machine::Machine;
 
@@ -23,13 +24,13 @@ pub struct ExtraHosts(Vec<(String, IpAddr)>);
 impl Setting for ExtraHosts {
     const KIND: &'static str = "text";
 
-    fn parse(text: &str, _: &'static str) -> Result<ExtraHosts, String> {
+    fn parse(text: &str, _: &'static str) -> Result<ExtraHosts, Invalid> {
         let parse = |word: &str| {
             let entry =
                 word.split_once('=').and_then(|(name, ip)| Some((name.into(), ip.parse().ok()?)));
             entry.ok_or(format!("`{word}` is not NAME=ADDRESS"))
         };
-        text.split_whitespace().map(parse).collect::<Result<_, _>>().map(ExtraHosts)
+        Ok(text.split_whitespace().map(parse).collect::<Result<_, _>>().map(ExtraHosts)?)
     }
 
     fn show(&self) -> String {

@@ -157,19 +157,19 @@ pub enum Readiness {
 impl Setting for Readiness {
     const KIND: &'static str = "condition";
 
-    fn parse(text: &str, _: &'static str) -> Result<Readiness, String> {
+    fn parse(text: &str, _: &'static str) -> Result<Readiness, Invalid> {
         match text.split_once(':').map(|(kind, argument)| (kind, argument.trim())) {
             None if text.is_empty() => Ok(Readiness::Unreported),
             None if text == "setup_complete" => Ok(Readiness::SetupComplete),
             Some(("port", port)) => match port.parse() {
                 Ok(port @ 1..) => Ok(Readiness::Port(port)),
-                _ => Err(format!("`{port}` is not a port number")),
+                _ => Err(invalid!("`{port}` is not a port number")),
             },
             Some(("log", pattern)) if !pattern.is_empty() => {
                 LinePattern::parse(pattern, "").map(Readiness::Log)
             }
             Some(("command", line)) if !line.is_empty() => Ok(Readiness::Command(line.into())),
-            _ => Err(format!(
+            _ => Err(invalid!(
                 "`{text}` is not a condition; write `port:NUMBER`, `log:PATTERN`, \
                  `command:COMMAND` or `setup_complete`"
             )),
@@ -295,12 +295,12 @@ impl Settings for NodeSettings {
         .concat()
     }
 
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         fn set_if_known(
             part: &mut impl Settings,
             name: &str,
             text: &str,
-        ) -> Option<Result<(), String>> {
+        ) -> Option<Result<(), Invalid>> {
             part.get(name).map(|_| part.set(name, text))
         }
         self.has_folder |= name == "folder";

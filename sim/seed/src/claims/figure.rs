@@ -239,7 +239,7 @@ pub fn is_same_quantity(published: &str, effective: &str) -> bool {
     fn are_equal_when_parsed<T: PartialEq>(
         a: &str,
         b: &str,
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, Invalid>,
     ) -> bool {
         matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
     }
@@ -248,7 +248,7 @@ pub fn is_same_quantity(published: &str, effective: &str) -> bool {
         || are_equal_when_parsed(published, effective, parse_size)
         || are_equal_when_parsed(published, effective, host::unit::parse_rate)
         || are_equal_when_parsed(published, effective, |text| {
-            Ok(PrintedFigure::parse(text)?.into_plain_number()?)
+            PrintedFigure::parse(text)?.into_plain_number()
         })
 }
 

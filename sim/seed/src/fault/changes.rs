@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use host::settings::Setting;
 use util::shell::quote_in_setting;
+use util::{Invalid, invalid};
 
 use super::control::FaultControl;
 
@@ -17,11 +18,11 @@ pub struct NodeSettingOverrides(pub BTreeMap<String, String>);
 impl Setting for NodeSettingOverrides {
     const KIND: &'static str = "settings of the node";
 
-    fn parse(text: &str, _: &'static str) -> Result<NodeSettingOverrides, String> {
+    fn parse(text: &str, _: &'static str) -> Result<NodeSettingOverrides, Invalid> {
         let words = shlex::split(text).ok_or("unclosed quote")?;
         let pair = |word: &String| match word.split_once('=') {
             Some((key, value)) => Ok((key.to_string(), value.to_string())),
-            None => Err(format!("`{word}` is not KEY=VALUE; put a value with spaces in quotes")),
+            None => Err(invalid!("`{word}` is not KEY=VALUE; put a value with spaces in quotes")),
         };
         words.iter().map(pair).collect::<Result<_, _>>().map(NodeSettingOverrides)
     }

@@ -24,7 +24,7 @@ pub struct HostGroups(pub Vec<Vec<String>>);
 impl Setting for HostGroups {
     const KIND: &'static str = "groups of hosts";
 
-    fn parse(text: &str, _: &'static str) -> Result<HostGroups, String> {
+    fn parse(text: &str, _: &'static str) -> Result<HostGroups, Invalid> {
         if text.trim().is_empty() {
             return Ok(HostGroups::default());
         }
@@ -33,12 +33,12 @@ impl Setting for HostGroups {
         if groups.len() < 2 || groups.iter().any(Vec::is_empty) {
             return Err(
                 r#"expected two or more host groups: ["n1", "n3"] or [["n1", "n2"], ["n3"]]"#
-                    .to_string(),
+                    .into(),
             );
         }
         let mut seen = BTreeSet::new();
         match groups.iter().flatten().find(|name| *name != "follower" && !seen.insert(*name)) {
-            Some(name) => Err(format!("`{name}` is listed twice")),
+            Some(name) => Err(invalid!("`{name}` is listed twice")),
             None => Ok(HostGroups(groups)),
         }
     }
@@ -79,8 +79,7 @@ impl HostGroups {
         };
         let value = items.into_iter().map(text).collect::<Vec<_>>().join(",");
         r.accept_below(&key);
-        let groups =
-            HostGroups::parse(&value, "").and_then(|groups| Ok(groups.validate_hosts(nodes)?));
+        let groups = HostGroups::parse(&value, "").and_then(|groups| groups.validate_hosts(nodes));
         r.effective.push(EffectiveSetting { key: key.clone(), value, origin });
         for other in ["on", "others"].map(|name| format!("{section}.{name}")) {
             if r.doc.get(&other).is_some() {

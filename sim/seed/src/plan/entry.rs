@@ -158,7 +158,7 @@ impl FaultSpec {
             definition.fields.iter().cloned().partition(|field| field.kind == HostGroups::KIND);
         reader.read_fields(&section, "", &plain_fields, &mut |name, text| {
             given.insert(name.to_string(), text.to_string());
-            Ok(params::validate_param_spec(definition, name, text)?)
+            params::validate_param_spec(definition, name, text)
         });
         for field in group_fields {
             if let Some(groups) = HostGroups::read(reader, &section, field.name, nodes) {

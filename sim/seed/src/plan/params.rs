@@ -123,13 +123,9 @@ mod tests {
         }
     }
 
-    fn validate_fixture_param(name: &str, text: &str) -> Result<(), String> {
+    fn validate_fixture_param(name: &str, text: &str) -> Result<(), Invalid> {
         let run = |_, _: AllTypesSettings, _| std::future::pending();
-        Ok(validate_param_spec(
-            &define_node("w", "A word.", &[], &[], |_| Ok(()), run),
-            name,
-            text,
-        )?)
+        validate_param_spec(&define_node("w", "A word.", &[], &[], |_| Ok(()), run), name, text)
     }
 
     fn seeded_rng(key: u8) -> host::Rng {

@@ -82,7 +82,7 @@ impl TimingRanges {
         let text = reader.read_scalar(section, "when").unwrap_or("0ns".into());
         reader.record_effective(&path);
         let timing = match MetricCondition::parse(&text) {
-            None => parse_duration_range(&text).map(Timing::At).map_err(util::Invalid::from),
+            None => parse_duration_range(&text).map(Timing::At),
             Some(condition) => TriggerSource::metric(condition, &registry.measures).map(|source| {
                 let after =
                     DurationRange { min: CONDITION_TO_FAULT_DELAY, max: CONDITION_TO_FAULT_DELAY };

@@ -4,6 +4,7 @@ use host::settings::Setting;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use util::{Invalid, invalid};
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 const UTC: Offset = Offset::UTC;
@@ -51,9 +52,9 @@ impl StartDate {
 impl Setting for StartDate {
     const KIND: &'static str = "date";
 
-    fn parse(text: &str, _: &'static str) -> Result<StartDate, String> {
+    fn parse(text: &str, _: &'static str) -> Result<StartDate, Invalid> {
         StartDate::of_text(text.trim()).ok_or_else(|| {
-            format!(
+            invalid!(
                 "`{text}` is not a date from {} to {}; write 2030-06-15, 2030-06-15T12:00:00Z in UTC, \
                  or @ and the seconds since 1970",
                 YEARS.start(),

@@ -4,6 +4,7 @@ use config::doc::{EffectiveSetting, RawValue, SettingsReader, is_set_by_flag};
 use filesystem::PersistenceModel;
 use hardware::draw::RandomStreams;
 use host::settings::{SettingField, Settings};
+use util::Invalid;
 
 use super::names::{Choices, pick_value};
 use crate::registry::{BootFn, Definition, Params};
@@ -53,7 +54,7 @@ impl CommonNodeSettings {
 pub(super) fn read_choices(
     r: &mut SettingsReader<'_>,
     fields: &[SettingField],
-    validate: impl Fn(&str, &str) -> Result<(), String>,
+    validate: impl Fn(&str, &str) -> Result<(), Invalid>,
 ) -> Choices {
     let mut choices = Choices::new();
     for field in fields {

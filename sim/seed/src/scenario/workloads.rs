@@ -49,7 +49,7 @@ pub(super) fn read_workloads(
             let is_host =
                 definition.fields.iter().any(|f| f.name == name && f.kind == NodeHostSetting::KIND);
             if is_host && !is_node_name(text, hosts) {
-                return Err(format!("unknown host `{text}`; the hosts are n1 to n{hosts}"));
+                return Err(util::invalid!("unknown host `{text}`; the hosts are n1 to n{hosts}"));
             }
             definition.validate_param(name, text)
         });
@@ -91,7 +91,7 @@ pub(super) fn read_final_command(
     params.extend(inherited.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
     let workload = match registry.workload("final_command") {
         Some(definition) => definition.make(&params).map_err(|(_, why)| why),
-        None => Err("this program has no workload `final_command`".to_string()),
+        None => Err("this program has no workload `final_command`".into()),
     };
     Some((workload.map_err(|why| r.add_problem("check.final_command", why)).ok()?, params))
 }

@@ -73,7 +73,7 @@ impl TuningDefaults {
             variation: read_value(r, "vary", Variation::parse),
             bounds: read_list(r, "bounds", Bound::parse),
             disruptions: has_disruptions.then_some(read_list(r, "survive", TolerableFault::parse)),
-            faults_at: read_value(r, "faults_at", |text| Ok(parse_duration_range(text)?)),
+            faults_at: read_value(r, "faults_at", parse_duration_range),
             keys: scenario.keys().filter_map(set_key).collect(),
         };
         r.finish();

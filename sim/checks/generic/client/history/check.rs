@@ -10,6 +10,7 @@ use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::control::{ControlResult, ControlRun};
 use seed::service::ServiceEvent;
+use util::Invalid;
 
 use super::initial::InitialState;
 use super::level::RequiredGuarantee;
@@ -96,7 +97,7 @@ impl Check for HistoryCheck {
     compares!(|check| check.own.compared_count);
     stored_violation_kind!(|check| check.own.kind);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.own.configure(settings)
     }
 

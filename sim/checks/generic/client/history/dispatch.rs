@@ -8,6 +8,7 @@ use seed::check::{
 };
 use seed::control::{ControlResult, ControlRun};
 use seed::service::ServiceEvent;
+use util::Invalid;
 
 use super::check::HistoryCheck;
 use super::level::RequiredGuarantee;
@@ -25,7 +26,7 @@ impl<V: Check + Default + 'static> ClientKindDispatch<V> {
     pub fn make_check(
         argument: Option<&str>,
         level: RequiredGuarantee,
-    ) -> Result<Box<dyn Check>, String> {
+    ) -> Result<Box<dyn Check>, Invalid> {
         reject_argument(argument)?;
         Ok(Box::new(ClientKindDispatch {
             node_check: V::default(),
@@ -37,7 +38,7 @@ impl<V: Check + Default + 'static> ClientKindDispatch<V> {
 impl<V: Check> Check for ClientKindDispatch<V> {
     hears!(KernelEvent, ClientEvent, HistoryEvent, ServiceEvent);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.history_check.configure(settings)
     }
 

@@ -9,6 +9,7 @@ use record::event::ClientEvent;
 use record::evidence::{CheckEvidence, TestMistakeKind, ViolationKind};
 use seed::Time;
 use seed::check::{CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
+use util::{Invalid, invalid};
 
 use super::explain::{ViolationExplainer, ViolationExplanation, absent_value_hint};
 use super::initial::unwritten_register_reads;
@@ -66,22 +67,21 @@ impl HistoryVerdict {
         }
     }
 
-    pub(super) fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    pub(super) fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.model = parse_setting(Model::ALL, "model", settings.model_name.as_deref())?;
         self.is_implicitly_enabled = settings.uses_default_checks;
         if let RequiredGuarantee::FromScenario(consistency) = &mut self.required_level {
             *consistency =
                 parse_setting(Consistency::ALL, "consistency", settings.consistency.as_deref())?;
             if *consistency == Some(Consistency::Durable) {
-                return Err(
-                    "durability is checked by `acked_durable`; add it to `always`".to_string()
-                );
+                return Err("durability is checked by `acked_durable`; add it to `always`".into());
             }
         }
         // Checking an empty history reveals whether the model supports this consistency level.
-        self.model
+        Ok(self
+            .model
             .map_or(Ok(()), |_| self.run_judge(&self.history.prepare_for_judge(false)).map(drop))
-            .map_err(|error| error.to_string())
+            .map_err(|error| error.to_string())?)
     }
 
     pub(super) fn observe(&mut self, observed: &ObservedEvent<'_>) {
@@ -382,9 +382,9 @@ fn parse_setting<T: Copy>(
     all: &[(&str, T)],
     key: &str,
     name: Option<&str>,
-) -> Result<Option<T>, String> {
+) -> Result<Option<T>, Invalid> {
     let Some(name) = name else { return Ok(None) };
     let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
     let found = all.iter().find(|(known, _)| *known == name).map(|(_, value)| Some(*value));
-    found.ok_or_else(|| format!("unknown {key} `{name}`; choose one of {}", names.join(", ")))
+    found.ok_or_else(|| invalid!("unknown {key} `{name}`; choose one of {}", names.join(", ")))
 }

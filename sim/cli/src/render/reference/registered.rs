@@ -124,7 +124,7 @@ fn checks(registry: &Registry) -> Vec<Entry> {
     ] {
         for check in registry.checks.iter().filter(|check| check.claim == property) {
             // A check that requires an argument fails without one, and its error has an example.
-            let argument = (check.make)(None).err().map(|why| Part::Fact("Argument", why));
+            let argument = (check.make)(None).err().map(|why| Part::Fact("Argument", why.into()));
             let entry = entry_with_support(registry, Topic::Check, kind, check.word, check.about);
             all.push(entry.in_section(section).with(argument).with(vacuity::rule_of(check.word)));
         }

@@ -43,15 +43,10 @@ pub enum IoEffect {
     },
 }
 
-/// What becomes of the pages that a failed fsync did not write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterFailedFsync {
-    /// They are marked clean, and stay in the cache.
-    Clean,
-    /// The cache loses them too.
-    Reverted,
-    /// They stay dirty, and every later fsync of the file fails until the next boot.
-    KeepsFailing,
+host::settings! {
+    /// What becomes of the pages that a failed fsync did not write: they are marked clean and stay in the
+    /// cache, the cache loses them too, or they stay dirty and every fsync fails until the next boot.
+    pub enum AfterFailedFsync { Clean = "clean", Reverted = "reverts", KeepsFailing = "stays" }
 }
 
 impl IoEffect {

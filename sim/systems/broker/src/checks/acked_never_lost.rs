@@ -32,6 +32,7 @@ use record::event::{KernelEvent, Phase};
 use record::evidence::{CheckEvidence, TestMistakeKind};
 use seed::check::{Check, CheckView, Conclusion, ExcusedViolations, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::{Invalid, invalid};
 
 use crate::checks::candidates::CleanElectionCandidates;
 use crate::checks::offsets_unique_and_gapless::partition_of;
@@ -47,7 +48,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let (unclean, corrupted) = match argument {
         None => (false, false),
         Some("unclean") => (true, false),
@@ -55,7 +56,7 @@ fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
         Some(text) => {
             let forms =
                 "`acked_never_lost`, `acked_never_lost(unclean)` or `acked_never_lost(harmed)`";
-            return Err(format!("expected {forms}, not `({text})`"));
+            return Err(invalid!("expected {forms}, not `({text})`"));
         }
     };
     Ok(Box::new(AckedNeverLost {

@@ -18,6 +18,7 @@ use record::evidence::CheckEvidence;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::consumers::{ConsumerTracker, Subscriber};
 
@@ -155,7 +156,7 @@ impl Check for ConsumersKeepUp {
     violation_code!(steady_state or "lagging");
     holds_in_steady_state!();
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }

@@ -19,6 +19,7 @@ use record::evidence::CheckEvidence;
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::partition::{
     PerPartition, broker_id_of_host, format_broker_names, get_or_default, host_of_broker,
@@ -138,7 +139,7 @@ impl Check for FullyReplicated {
     ignores_broker!(batches);
     violation_code!(steady_state or "not_replicated");
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.steady_state.configure(settings)
     }
 

@@ -17,6 +17,7 @@ use record::event::KernelEvent;
 use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::consumers::{ConsumerTracker, Subscriber};
 
@@ -197,7 +198,7 @@ impl Check for GroupsStable {
     violation_code!(steady_state or "");
     holds_in_steady_state!();
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.steady_state.configure(settings)?;
         self.limit.check_fits(NAME, settings)
     }

@@ -26,6 +26,7 @@ use generic_checks::common::node::node_name;
 use generic_checks::common::rule::BrokenRule;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::{Invalid, invalid};
 
 use crate::checks::in_sync::IsrTracker;
 use crate::checks::partition::{
@@ -40,13 +41,13 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     match argument {
         None => Ok(Box::new(IsrRules::default())),
         Some("unclean") => {
             Ok(Box::new(IsrRules { allows_unclean_election: true, ..IsrRules::default() }))
         }
-        Some(text) => Err(format!("expected `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
+        Some(text) => Err(invalid!("expected `isr_rules` or `isr_rules(unclean)`, not `({text})`")),
     }
 }
 

@@ -20,6 +20,7 @@ use generic_checks::common::counter::event_count_check_except;
 use host::Event;
 use record::event::KernelEvent;
 use seed::check::{Check, CheckView, ObservedEvent};
+use util::Invalid;
 
 /// A value for each partition.
 pub(crate) type PerPartition<T> = BTreeMap<PartitionId, T>;
@@ -46,7 +47,7 @@ pub(crate) fn is_per_batch_event(event: &dyn Event) -> bool {
 pub(crate) fn state_change_count_check(
     argument: Option<&str>,
     predicate: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     let event_types = const { &[TypeId::of::<KernelEvent>(), TypeId::of::<BrokerEvent>()] };
     event_count_check_except(argument, event_types, is_per_batch_event, predicate)
 }

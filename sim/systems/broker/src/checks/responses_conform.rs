@@ -10,6 +10,7 @@ use generic_checks::common::steady_state::{EvidenceTexts, SteadyState};
 use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 const EVIDENCE_TEXTS: EvidenceTexts = EvidenceTexts {
     check: "responses_conform",
@@ -38,7 +39,7 @@ impl Check for ResponsesConform {
     violation_code!(steady_state or "");
     holds_in_steady_state!();
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.steady_state.configure(settings)
     }
 

@@ -20,6 +20,7 @@ use host::unit::Size;
 use host::{CancelOnDrop, Host, Mono, Thread};
 use seed::workload::{Client, Workload, WorkloadRun};
 use tokio::sync::{mpsc, oneshot};
+use util::{Invalid, invalid};
 
 use crate::workloads::kafka_content::value_source_bytes;
 use crate::workloads::kafka_records::{
@@ -122,7 +123,7 @@ impl<A: Settings> Settings for WithCommonParams<A> {
         fields
     }
 
-    fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, text: &str) -> Result<(), Invalid> {
         match A::fields().iter().any(|f| f.name == name) {
             true => self.specific.set(name, text),
             false => self.common.set(name, text),
@@ -135,11 +136,11 @@ impl<A: Settings> Settings for WithCommonParams<A> {
 }
 
 /// Checks that `name` is a valid topic name.
-pub(crate) fn validate_topic_name(name: &str) -> Result<(), String> {
+pub(crate) fn validate_topic_name(name: &str) -> Result<(), Invalid> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if name.is_empty() || name.len() > 200 || !name.chars().all(is_allowed) || name.starts_with('.')
     {
-        return Err(format!(
+        return Err(invalid!(
             "invalid topic name `{name}`; use 1 to 200 letters, digits, `.`, `_` or `-`, and do \
              not start with a dot"
         ));
@@ -149,7 +150,7 @@ pub(crate) fn validate_topic_name(name: &str) -> Result<(), String> {
 
 impl CommonProducerParams {
     /// Checks the constraints that the range of a single parameter cannot express.
-    pub(crate) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), Invalid> {
         values::value_size_range(self.value, self.value_max)?;
         validate_topic_name(&self.topic.0)?;
         if self.idempotent && self.acks != Acks::All {

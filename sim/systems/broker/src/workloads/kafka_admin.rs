@@ -21,6 +21,7 @@ use host::settings::Text;
 use host::unit::DurationRange;
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka;
 
@@ -61,7 +62,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Admin clients commit, fetch and delete offsets, delete groups, topics and records, and describe \
     groups. Offsets must not expire, so the brokers' `offsets_retention` must outlast the run.";
 
-pub fn make_workload(params: KafkaAdminParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaAdminParams) -> Result<impl Workload, Invalid> {
     let client_count = params.clients;
     let new_load = move || KafkaAdminLoad {
         params: params.clone(),

@@ -21,6 +21,7 @@ use generic_workloads::common::timing;
 use host::unit::{DurationRange, nanos};
 use host::{CancelOnDrop, Mono, Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka::{
     self, MIN_TIME_PER_RECORD, Partitioner, ProducerLoad, TopicProducer, WithCommonParams,
@@ -49,7 +50,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients submit records at a fixed rate to a producer, which sends them to the brokers in \
     batches.";
 
-pub fn make_workload(params: WithCommonParams<KafkaAsyncParams>) -> Result<impl Workload, String> {
+pub fn make_workload(params: WithCommonParams<KafkaAsyncParams>) -> Result<impl Workload, Invalid> {
     params.common.validate()?;
     let max_value_size = params.common.value_size_range().1;
     if max_value_size > params.common.buffer_memory.0 {

@@ -19,6 +19,7 @@ use generic_workloads::common::timing;
 use host::settings::Text;
 use host::unit::Size;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka::{self, StartFrom};
 use crate::workloads::kafka_records;
@@ -53,7 +54,7 @@ host::settings! {
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients read a topic's partitions in order while producers write to them.";
 
-pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaConsumerParams) -> Result<impl Workload, Invalid> {
     kafka::validate_topic_name(&params.topic.0)?;
     let client_count = params.clients;
     let new_load = move || KafkaConsumerLoad {

@@ -20,6 +20,7 @@ use host::Mono;
 use host::settings::Text;
 use host::unit::{DurationRange, Ratio, Size};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka::{self, StartFrom};
 use crate::workloads::kafka_records;
@@ -88,7 +89,7 @@ host::settings! {
 pub const WORKLOAD_DESCRIPTION: &str =
     "Consumers read a topic as a group. Members join, leave, commit offsets and stall.";
 
-pub fn make_workload(params: KafkaGroupParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaGroupParams) -> Result<impl Workload, Invalid> {
     kafka::validate_topic_name(&params.topic.0)?;
     if params.heartbeat >= params.session {
         return Err("`heartbeat` must be shorter than `session`".into());

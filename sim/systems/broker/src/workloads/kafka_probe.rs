@@ -11,6 +11,7 @@ use generic_workloads::common::timing;
 use host::unit::DurationRange;
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka;
 
@@ -40,7 +41,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     protocol determines every response. Each script is one operation. The brokers must not \
     delete old records.";
 
-pub fn make_workload(params: KafkaProbeParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaProbeParams) -> Result<impl Workload, Invalid> {
     let KafkaProbeParams {
         clients,
         tolerance,

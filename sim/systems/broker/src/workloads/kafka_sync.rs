@@ -20,6 +20,7 @@ use generic_workloads::common::timing;
 use host::unit::DurationRange;
 use host::{Rng, Thread, Work};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 use crate::workloads::kafka::{self, Partitioner, ProducerLoad, TopicProducer, WithCommonParams};
 use crate::workloads::kafka_records;
@@ -52,7 +53,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 
 pub fn make_workload(
     params: WithCommonParams<SyncProducerParams>,
-) -> Result<impl Workload, String> {
+) -> Result<impl Workload, Invalid> {
     params.common.validate()?;
     Ok(kafka::producer_workload(params))
 }

@@ -28,6 +28,7 @@ use host::{Thread, Work};
 use record::event::KernelEvent;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::oneshot::Receiver;
+use util::Invalid;
 
 use crate::workloads::kafka::{
     self, Acks, CommonProducerParams, MIN_TIME_PER_RECORD, TopicProducer,
@@ -110,7 +111,7 @@ const UNLIMITED_DELIVERY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 pub const WORKLOAD_DESCRIPTION: &str =
     "Node.js workers send arrays of records with kafkajs, one array after another.";
 
-pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KafkaWorkerPoolParams) -> Result<impl Workload, Invalid> {
     let common = params.to_common_params();
     common.validate()?;
     if params.client == ProducerLibrary::Accumulating && params.buffer_memory.0 < params.value.0 {

@@ -22,6 +22,7 @@ use raft_driver::event::RaftEvent;
 use seed::Time;
 use seed::check::{Check, CheckView, Conclusion, Finding, Measure, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use self::commits::CommitLatencies;
 
@@ -34,7 +35,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let updater_period_ns =
         argument.map_or(Ok(DEFAULT_UPDATER_PERIOD_NS), |text| parse_duration(text).map(nanos))?;
     if updater_period_ns == 0 {

@@ -32,6 +32,7 @@ use host::{CancelOnDrop, InjectedBug, Mono, Task, Thread, Work};
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use tokio::sync::Notify;
+use util::{Invalid, invalid};
 
 /// The number of rows produced at a time, which is also the buffer size of the blocking publisher.
 const ROWS_PER_CHUNK: u64 = 256;
@@ -92,10 +93,10 @@ host::settings! {
 pub const WORKLOAD_DESCRIPTION: &str =
     "A client streams rows into a partitioned table, and reads all of them back at the end.";
 
-pub fn make_workload(params: DataStreamerParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: DataStreamerParams) -> Result<impl Workload, Invalid> {
     let max_rows = ROWS_MAX.min(BODY_MAX / params.row.0);
     if params.page > max_rows {
-        return Err(format!(
+        return Err(invalid!(
             "`page` must be at most {max_rows} with rows of {}",
             show_size(params.row)
         ));

@@ -12,6 +12,7 @@ use record::event::KernelEvent;
 use record::evidence::{CheckEvidence, ViolationKind};
 use seed::check::{Check, CheckSettings, CheckView, Conclusion, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     "no line of a server's output matches `check.never_printed`",
@@ -53,7 +54,7 @@ impl Check for NeverPrinted {
     compares!(|check| check.line_count);
     stored_violation_kind!(|check| check.kind);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         let pattern = settings.never_printed.as_deref();
         let pattern =
             pattern.ok_or("`never_printed` needs a pattern; set `check.never_printed`")?;

@@ -25,6 +25,7 @@ use seed::control::{ControlResult, ControlRun, RenewedLoad};
 use seed::registry::CheckDefinition;
 use seed::service::{ProbeStage, ServiceEvent};
 use suspicion::{ErrorsAfterStart, QuietPeriod};
+use util::Invalid;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     "without faults no operation ends with a server error, a malformed reply or a dropped request, \
@@ -244,7 +245,7 @@ impl ServiceHealthy {
 impl Check for ServiceHealthy {
     hears!(KernelEvent, ClientEvent, HistoryEvent, ReplyEvent, ServiceEvent);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.allowed_share = f64::from(settings.error_share_ppm) / 1e6;
         self.settle_ns = nanos(settings.settle);
         self.ignores_recovery = settings.service_recovers == Some(false);

@@ -13,6 +13,7 @@ use record::evidence::{CheckEvidence, RunNote};
 use seed::Time;
 use seed::check::{Check, CheckSettings, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 pub const CHECK_DEFINITION: CheckDefinition = define_metric_group(
     "has no metrics; notes the hosts that no client of a program contacted, and warns if nothing \
@@ -66,7 +67,7 @@ impl Unchecked {
 impl Check for Unchecked {
     hears!(KernelEvent, ClientEvent, HistoryEvent);
 
-    fn configure(&mut self, settings: &CheckSettings) -> Result<(), String> {
+    fn configure(&mut self, settings: &CheckSettings) -> Result<(), Invalid> {
         self.lacks_recovery_check =
             settings.uses_default_checks && settings.service_recovers.is_none();
         Ok(())

@@ -24,6 +24,7 @@ use programs::{
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use template::{Command, Kind, Selection};
+use util::Invalid;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -44,7 +45,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Runs the commands under /opt/antithesis/test/v1 in the hosts' images, as their prefixes say. \
     Each must exit with 0.";
 
-pub fn make_workload(params: AntithesisParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: AntithesisParams) -> Result<impl Workload, Invalid> {
     let new_load = move || TemplateRun { params: params.clone(), state: Mutex::default() };
     Ok(PerRunWorkload { client_count: 1, new_load })
 }

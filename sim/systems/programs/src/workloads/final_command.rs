@@ -12,6 +12,7 @@ use host::settings::Text;
 use programs::{ClientSettings, OutputLine, ProjectSettings, ServerContacts, run_program};
 use seed::service::ServiceEvent;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
+use util::Invalid;
 
 /// How much of the end of the output is kept.
 const OUTPUT_LINES_MAX: usize = 20;
@@ -31,7 +32,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 
 pub fn make_workload(
     ((params, settings), project): ((FinalCommandParams, ClientSettings), ProjectSettings),
-) -> Result<impl Workload, String> {
+) -> Result<impl Workload, Invalid> {
     let project = project.for_other_commands();
     settings.validate(&params.run.0, &project, ProjectSettings::validate_without_shell)?;
     Ok(FinalCommand { params, settings, project })

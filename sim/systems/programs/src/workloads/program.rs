@@ -72,7 +72,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 
 pub fn make_workload(
     ((params, settings), project): ((ProgramParams, ClientSettings), ProjectSettings),
-) -> Result<impl Workload, String> {
+) -> Result<impl Workload, Invalid> {
     settings.validate(&params.run.0, &project, ProjectSettings::validate)?;
     Ok(ClientProgramLoad { params, settings, project, clients: Mutex::default() })
 }

@@ -30,7 +30,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
 
 pub fn make_workload(
     ((params, settings), project): ((SetupParams, ClientSettings), ProjectSettings),
-) -> Result<impl Workload, String> {
+) -> Result<impl Workload, Invalid> {
     settings.validate(&params.run.0, &project, ProjectSettings::validate_without_shell)?;
     Ok(Setup { params, settings, project })
 }

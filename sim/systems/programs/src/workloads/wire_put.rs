@@ -36,6 +36,7 @@ use probe::Probe;
 use seed::service::ProbeStage;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use suspects::Suspects;
+use util::{Invalid, invalid};
 
 use crate::workloads::wire::WireProtocol;
 
@@ -115,9 +116,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The minimum time that a service gets to recover before a key counts as unreadable.
 const RECOVERY_WAIT_MIN: Duration = Duration::from_secs(30);
 
-pub fn make_workload(params: WirePutParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: WirePutParams) -> Result<impl Workload, Invalid> {
     if params.create_with != CreateCommand::Set && params.protocol != WireProtocol::Redis {
-        return Err(format!(
+        return Err(invalid!(
             "`create_with = \"{}\"` needs the protocol `redis`",
             params.create_with.word()
         ));

@@ -8,13 +8,14 @@ use host::Event;
 use raft_driver::event::RaftEvent::{self, AppendAcked, Appended, Applied, Committed};
 use record::event::KernelEvent;
 use seed::check::{Check, ObservedEvent};
+use util::Invalid;
 
 /// Creates a check that counts the events for which `is_match` is true. It skips the events that
 /// are emitted for every log entry.
 pub(super) fn raft_event_counter(
     argument: Option<&str>,
     is_match: impl FnMut(&ObservedEvent<'_>) -> bool + Send + 'static,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     let event_types = const {
         &[TypeId::of::<KernelEvent>(), TypeId::of::<RaftEvent>(), TypeId::of::<RoleEvent>()]
     };

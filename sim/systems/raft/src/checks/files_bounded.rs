@@ -8,6 +8,7 @@ use host::unit::{Size, parse_size, show_size};
 use raft_driver::event::RaftEvent;
 use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckView, Conclusion, Finding, ObservedEvent};
+use util::Invalid;
 
 /// The files that a check limits.
 #[derive(Clone, Copy)]
@@ -20,7 +21,7 @@ pub(super) struct BoundedFiles {
 pub(super) fn make_check(
     files: BoundedFiles,
     argument: Option<&str>,
-) -> Result<Box<dyn Check>, String> {
+) -> Result<Box<dyn Check>, Invalid> {
     let example = format!("{}(2MB)", files.check);
     let max_size = parse_positive_argument(argument, "size", &example, parse_size)?;
     Ok(Box::new(FilesBounded { files, max_size, compared_count: 0, has_driver: false }))

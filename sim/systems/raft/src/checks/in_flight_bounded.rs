@@ -14,6 +14,7 @@ use raft_driver::event::RaftEvent;
 use record::evidence::CheckEvidence;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::files_bounded::evidence_of_bound;
 
@@ -22,7 +23,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let max_size = parse_positive_argument(argument, "size", "in_flight_bounded(9MB)", parse_size)?;
     Ok(Box::new(PeerQueueBounded { max_size, compared_count: 0 }))
 }

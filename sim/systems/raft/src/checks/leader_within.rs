@@ -16,6 +16,7 @@ use record::event::{KernelEvent, Phase};
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::elections::{GroupLeadership, LeadershipTracker};
 
@@ -24,7 +25,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_liveness_check(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let within =
         parse_positive_argument(argument, "duration", "leader_within(5s)", parse_duration)?;
     Ok(Box::new(LeaderWithin {

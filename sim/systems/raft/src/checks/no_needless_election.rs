@@ -20,6 +20,7 @@ use raft_driver::event::RaftEvent;
 use record::event::{KernelEvent, Phase};
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::configs::MembershipTracker;
 use crate::checks::elections::LeadershipTracker;
@@ -31,7 +32,7 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
     make_check,
 );
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let grace = argument
         .map_or(Ok(Duration::from_nanos(ElectionGracePeriod::DEFAULT_DURATION)), parse_duration)?;
     Ok(Box::new(NoNeedlessElection {

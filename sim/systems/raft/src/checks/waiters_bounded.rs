@@ -23,6 +23,7 @@ use record::evidence::CheckEvidence;
 use seed::Time;
 use seed::check::{Check, CheckView, Finding, ObservedEvent};
 use seed::registry::CheckDefinition;
+use util::Invalid;
 
 use crate::checks::files_bounded::evidence_of_bound;
 
@@ -35,12 +36,12 @@ pub const CHECK_DEFINITION: CheckDefinition = define_invariant(
 /// A margin over the 0.4 ms that a broker needs to close about 80 abandoned connections.
 const BACKLOG_DRAIN_NS: Time = 10_000_000;
 
-fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, String> {
+fn make_check(argument: Option<&str>) -> Result<Box<dyn Check>, Invalid> {
     let example = "waiters_bounded(500)";
     let limit = parse_positive_argument(argument, "limit", example, |text| {
-        text.trim().parse::<u64>().map_err(|_| {
+        Ok(text.trim().parse::<u64>().map_err(|_| {
             format!("`{text}` is not a whole number; write a limit, for example `{example}`")
-        })
+        })?)
     })?;
     Ok(Box::new(WaitersBounded { limit, ..WaitersBounded::default() }))
 }

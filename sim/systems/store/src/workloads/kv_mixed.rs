@@ -25,6 +25,7 @@ use host::unit::{DurationRange, Ratio, Size};
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, GetResult, Item, Outcome, RangeResult, RetryPolicy};
+use util::{Invalid, invalid};
 
 use crate::workloads::kv::{self, KeyTracker};
 
@@ -70,12 +71,12 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients run put, delete, compare-and-set, get and range operations on shared keys, and read \
     every key back after the final power loss.";
 
-pub fn make_workload(params: KvMixedParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KvMixedParams) -> Result<impl Workload, Invalid> {
     let sizes = values::value_size_range(params.value, params.value_max)?;
     let all: u32 = params.op_fractions().iter().map(|(_, fraction)| fraction.0).sum();
     if all > 1_000_000 {
         let all = f64::from(all) / 10_000.0;
-        return Err(format!(
+        return Err(invalid!(
             "`gets`, `deletes`, `cas`, `ranges` and `transfers` add up to {all}%; the sum must \
              not exceed 100%"
         ));

@@ -23,6 +23,7 @@ use host::unit::{DurationRange, Ratio, Size};
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, RetryPolicy};
+use util::Invalid;
 
 use crate::workloads::kv::{self, KeyTracker};
 
@@ -83,7 +84,7 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients put values into the store, one at a time, and read them back after the final power \
     loss.";
 
-pub fn make_workload(params: KvWriteParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: KvWriteParams) -> Result<impl Workload, Invalid> {
     let sizes = values::value_size_range(params.value, params.value_max)?;
     if params.random_share.0 > 0 && params.content == ValueContent::Random {
         return Err(

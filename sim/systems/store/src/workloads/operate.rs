@@ -17,6 +17,7 @@ use host::{DigestInputBuffer, Event, EventWeight};
 use record::event::OpOutcome;
 use seed::workload::{Client, ClientFuture, NodeHostSetting, Workload, WorkloadRun};
 use store::client::{Client as Store, Membership, Outcome, TargetMembership};
+use util::Invalid;
 
 use crate::workloads::admin::{AdminRequestTracker, voter_mask};
 use crate::workloads::kv;
@@ -79,12 +80,12 @@ pub const WORKLOAD_DESCRIPTION: &str = "\
     An operator adds, removes or replaces a named member of the store at a set time, or transfers \
     leadership to it.";
 
-pub fn make_workload(params: OperateParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: OperateParams) -> Result<impl Workload, Invalid> {
     match (params.act == OperatorAction::Replace, params.by.0) {
         (true, 0) => {
-            Err("`replace` needs `by`; set it to the member that replaces `member`".to_string())
+            Err("`replace` needs `by`; set it to the member that replaces `member`".into())
         }
-        (false, 1..) => Err("`by` is only valid with `act = \"replace\"`".to_string()),
+        (false, 1..) => Err("`by` is only valid with `act = \"replace\"`".into()),
         _ => {
             let new_load = move || OperatorActionLoad {
                 params: params.clone(),

@@ -20,6 +20,7 @@ use host::Rng;
 use host::unit::{DurationRange, Ratio};
 use seed::workload::{Client, ClientFuture, Workload, WorkloadRun};
 use store::client::{Client as Store, TargetMembership};
+use util::Invalid;
 
 use crate::workloads::admin::{AdminRequestTracker, voter_mask};
 use crate::workloads::kv;
@@ -52,7 +53,7 @@ host::settings! {
 pub const WORKLOAD_DESCRIPTION: &str = "\
     Clients change the cluster's voters and learners, one change at a time.";
 
-pub fn make_workload(params: ReconfigureParams) -> Result<impl Workload, String> {
+pub fn make_workload(params: ReconfigureParams) -> Result<impl Workload, Invalid> {
     let client_count = params.clients;
     let new_load = move || ReconfigureLoad {
         params: params.clone(),
