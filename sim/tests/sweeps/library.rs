@@ -37,22 +37,23 @@ fn threads_and_worker_processes_store_the_same_results() {
 
 /// Without `program_inputs`, the second sweep would reuse the pass of the first.
 #[test]
-fn changed_program_is_swept_again() {
+fn results_of_a_changed_program_are_not_reused() {
     let directory = TestDir::new("library_program");
     let scenario = "title = 'test'\nprofile = 'ssd_lan'\nduration = '1s'\n\
-                    cluster = { hosts = 1, program = './start' }\n\
+                    cluster = { hosts = 1, program = '{here}/start' }\n\
                     workload = [{ kind = 'program', run = 'sleep 0.1', count = 1 }]\n\
                     check = { always = [] }";
     directory.write_file("s.toml", scenario);
-    let passed_count = |script| {
+    let sweep = |script| {
         directory.write_file("start", script);
         let mut config = SweepConfig::new(directory.0.join("s.toml").to_str().unwrap());
         config.seeds = Some(0..1);
         config.results_dir = ResultsDirectory::At(directory.0.join("results"));
-        Sweep::new(&new_session(), config).unwrap().run().unwrap().tally.passed_count()
+        Sweep::new(&new_session(), config).unwrap().run()
     };
-    assert_eq!(passed_count("#!/bin/sh\nsleep 99"), 1);
-    assert_eq!(passed_count("#!/bin/sh\nexit 1"), 0);
+    assert_eq!(sweep("#!/bin/sh\nsleep 99").unwrap().tally.passed_count(), 1);
+    let error = sweep("#!/bin/sh\nexit 1").err().expect("the stored pass is refused");
+    assert!(error.message.contains("another build"), "{error}");
 }
 
 #[test]
