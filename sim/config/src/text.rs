@@ -52,21 +52,18 @@ pub fn read_text_file(path: &Path) -> Result<String, ReadError> {
     let mut bytes = Vec::new();
     // Reading one byte past the limit is enough to detect an oversized file.
     let mut limited = transcode_to_utf8(file).take(FILE_MAX as u64 + 1);
-    let is_cut_short = match limited.read_to_end(&mut bytes) {
-        Err(error) if !is_damaged(&error) => return Err(io_error(error)),
-        read => read.is_err(),
-    };
+    limited.read_to_end(&mut bytes).map_err(io_error)?;
     if bytes.len() > FILE_MAX {
         return Err(data_error(format!("too large; the limit is {FILE_MAX} bytes")));
     }
-    let text = bytes_to_text(bytes, is_cut_short)
+    let text = bytes_to_text(bytes)
         .map_err(|(location, why)| error_at(format!("{name}:{location}"), why))?;
     Ok(if text.contains('\r') { text.replace("\r\n", "\n") } else { text })
 }
 
-/// Validates decoded `bytes`, which may end where the file is damaged. The error contains the `line:column` of the first invalid byte, and a
+/// Validates `bytes` as text. The error contains the `line:column` of the first invalid byte, and a
 /// message.
-fn bytes_to_text(bytes: Vec<u8>, is_cut_short: bool) -> Result<String, (String, String)> {
+fn bytes_to_text(bytes: Vec<u8>) -> Result<String, (String, String)> {
     let location = |before: &[u8]| {
         let line = before.iter().filter(|b| **b == b'\n').count() + 1;
         let last = before.rsplit(|b| *b == b'\n').next().unwrap_or_default();
@@ -77,13 +74,11 @@ fn bytes_to_text(bytes: Vec<u8>, is_cut_short: bool) -> Result<String, (String, 
              as UTF-8";
         return Err((location(&bytes[..at]), why.to_string()));
     }
-    if is_cut_short {
-        return Err((
-            location(&bytes),
-            format!("not UTF-8 after byte {}; save it as UTF-8", bytes.len()),
-        ));
-    }
-    Ok(String::from_utf8(bytes).expect("the decoder yields UTF-8"))
+    String::from_utf8(bytes).map_err(|why| {
+        let valid_len = why.utf8_error().valid_up_to();
+        let text = format!("not UTF-8 after byte {valid_len}; save it as UTF-8");
+        (location(&why.as_bytes()[..valid_len]), text)
+    })
 }
 
 /// Converts byte offsets to `file:line:column`. Every value needs a location, so line starts are
@@ -114,53 +109,45 @@ impl<'a> LineIndex<'a> {
     }
 }
 
-/// Decodes `from` lazily to UTF-8 without a byte order mark. Reading fails where it [`is_damaged`].
+/// Decodes `from` lazily to UTF-8 without a byte order mark. Damage becomes a byte that is not UTF-8, so
+/// that the caller can say where it is, and decide whether it matters there.
 pub fn transcode_to_utf8(from: impl Read) -> impl BufRead {
     let decoder = Some(encoding_rs::UTF_8.new_decoder());
     // Without `take`, `read_to_end` would bypass the buffer, and could offer less room than a character.
-    BufReader::new(Decoded { from: BufReader::new(from), decoder, is_damaged: false })
-        .take(u64::MAX)
+    BufReader::new(Decoded { from: BufReader::new(from), decoder }).take(u64::MAX)
 }
 
-/// The readers of the library's wrappers do not fit. `encoding_rs_io` replaces damage, so that two values
-/// of a history can become equal, and `encoding_rs_rw` holds back a short write to a watched file.
+/// The readers of the library's wrappers do not fit. `encoding_rs_io` replaces damage with a valid character,
+/// so that two values of a history can become equal, and `encoding_rs_rw` holds back a short write to a
+/// watched file.
 struct Decoded<R> {
     from: BufReader<R>,
     /// `None` after the end of the input.
     decoder: Option<Decoder>,
-    is_damaged: bool,
 }
 
 impl<R: Read> Read for Decoded<R> {
     /// `out` is at least as large as the buffer of a `BufReader`, so any character fits.
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while let Some(decoder) = self.decoder.as_mut().filter(|_| !self.is_damaged) {
+        let room = out.len() - 1;
+        while let Some(decoder) = &mut self.decoder {
             let input = self.from.fill_buf()?;
             let is_last = input.is_empty();
             let (result, read, written) =
-                decoder.decode_to_utf8_without_replacement(input, out, is_last);
+                decoder.decode_to_utf8_without_replacement(input, &mut out[..room], is_last);
             self.from.consume(read);
-            self.is_damaged = matches!(result, DecoderResult::Malformed(..));
             self.decoder.take_if(|_| is_last);
+            if let DecoderResult::Malformed(..) = result {
+                out[written] = 0xff;
+                return Ok(written + 1);
+            }
             if written > 0 {
                 return Ok(written);
             }
         }
-        if self.is_damaged {
-            Err(io::Error::new(io::ErrorKind::InvalidData, DAMAGED))
-        } else {
-            Ok(0)
-        }
+        Ok(0)
     }
 }
-
-/// Whether the error says that the input is not text in its encoding.
-pub fn is_damaged(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::InvalidData
-}
-
-/// What to tell the user then.
-pub const DAMAGED: &str = "not UTF-8, nor UTF-16 with a byte order mark; save it as UTF-8";
 
 #[cfg(test)]
 mod tests {

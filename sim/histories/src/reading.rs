@@ -10,8 +10,9 @@ use std::path::Path;
 use judge::recorded::{self, Dialect, Options, Recording, Sniffer};
 use runner::error::Error;
 use serde_json::Value;
-use util::Invalid;
+use util::{Invalid, invalid};
 
+use super::source::RawLine;
 use super::tally::{HistoryCheckOutcome, HistoryVerdictTally};
 
 /// The maximum number of bytes to buffer while detecting the format.
@@ -26,7 +27,7 @@ pub(super) struct HistoryReader<'a> {
     tally: &'a mut HistoryVerdictTally,
     on_event: &'a mut dyn FnMut(HistoryCheckOutcome<'_>),
     format_sniffer: Sniffer,
-    buffered_lines: Vec<String>,
+    buffered_lines: Vec<RawLine>,
     buffered_bytes: usize,
     dialect: Option<Dialect>,
     parsed_history: Option<Recording>,
@@ -60,12 +61,12 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Processes the next line, or buffers it while the format is unknown.
-    pub(super) fn push_line(&mut self, line: String) -> Result<(), Error> {
+    pub(super) fn push_line(&mut self, line: RawLine) -> Result<(), Error> {
         if self.dialect.is_some() {
             return self.process_line(&line);
         }
-        let dialect = self.format_sniffer.feed_line(&line);
-        self.buffered_bytes += line.len() + size_of::<String>();
+        let dialect = self.format_sniffer.feed_line(&String::from_utf8_lossy(&line));
+        self.buffered_bytes += line.len() + size_of::<RawLine>();
         self.buffered_lines.push(line);
         match dialect.or((self.buffered_bytes > SNIFF_BYTES_MAX).then_some(Dialect::Jsonl)) {
             Some(dialect) => self.set_dialect(dialect),
@@ -75,14 +76,15 @@ impl<'a> HistoryReader<'a> {
 
     /// Processes an unterminated last line, unless a truncated value in it could be mistaken for a
     /// complete one.
-    pub(super) fn push_unterminated_line(&mut self, line: String) -> Result<(), Error> {
-        match self.dialect.or_else(|| self.format_sniffer.feed_line(&line)) {
-            Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&line).is_ok() => {
+    pub(super) fn push_unterminated_line(&mut self, line: Vec<u8>) -> Result<(), Error> {
+        let text = String::from_utf8_lossy(&line);
+        match self.dialect.or_else(|| self.format_sniffer.feed_line(&text)) {
+            Some(Dialect::Jsonl) if serde_json::from_str::<Value>(&text).is_ok() => {
                 self.push_line(line)
             }
             // Keep the text up to the last closing brace, because only closed maps count.
-            Some(Dialect::Edn | Dialect::Json) => match line.rfind('}') {
-                Some(last) => self.push_line(line[..=last].into()),
+            Some(Dialect::Edn | Dialect::Json) => match text.rfind('}') {
+                Some(last) => self.push_line(text[..=last].into()),
                 None => Ok(()),
             },
             _ => Ok(()),
@@ -95,7 +97,7 @@ impl<'a> HistoryReader<'a> {
         std::mem::take(&mut self.buffered_lines).iter().try_for_each(|line| self.process_line(line))
     }
 
-    fn process_line(&mut self, line: &str) -> Result<(), Error> {
+    fn process_line(&mut self, line: &[u8]) -> Result<(), Error> {
         self.line_number += 1;
         let with_position = |why: &str| {
             format!(
@@ -106,7 +108,12 @@ impl<'a> HistoryReader<'a> {
             )
         };
         if let Some(recording) = &mut self.parsed_history {
-            return recording.line(line).map_err(|why| Error::invalid_data(with_position(&why)));
+            let result = match self.dialect {
+                // A log may contain arbitrary bytes between its events.
+                Some(Dialect::Log) => recording.line(&String::from_utf8_lossy(line)),
+                _ => decode_line(line).and_then(|text| recording.line(text)),
+            };
+            return result.map_err(|why| Error::invalid_data(with_position(&why)));
         }
         let parsed = parse_jsonl_line(line, self.options);
         self.bad_lines_in_a_row = match parsed {
@@ -208,17 +215,22 @@ impl<'a> HistoryReader<'a> {
     }
 }
 
+fn decode_line(line: &[u8]) -> Result<&str, Invalid> {
+    std::str::from_utf8(line)
+        .map_err(|e| invalid!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
+}
+
 /// Parses a JSONL line. Returns `None` if it is blank.
-fn parse_jsonl_line(line: &str, options: &Options) -> Result<Option<recorded::Line>, Invalid> {
-    match line.trim() {
+fn parse_jsonl_line(line: &[u8], options: &Options) -> Result<Option<recorded::Line>, Invalid> {
+    match decode_line(line)?.trim() {
         "" => Ok(None),
         text => recorded::parse_line(text, options).map(Some),
     }
 }
 
 /// Whether the line is the start of pretty-printed JSON.
-fn starts_pretty_json(line: &str) -> bool {
-    matches!(line.trim_ascii(), "{" | "[")
+fn starts_pretty_json(line: &[u8]) -> bool {
+    matches!(line.trim_ascii(), b"{" | b"[")
 }
 
 #[cfg(test)]
@@ -227,8 +239,9 @@ mod tests {
 
     #[test]
     fn blank_lines_are_skipped_and_invalid_lines_are_errors() {
-        let parsed = |line: &str| parse_jsonl_line(line, &Options::default());
-        assert!(parsed(" \n").expect("blank").is_none());
-        assert!(parsed("{}").unwrap_err().contains("`id` is missing"));
+        let parsed = |line: &[u8]| parse_jsonl_line(line, &Options::default());
+        assert!(parsed(b" \n").expect("blank").is_none());
+        assert!(parsed(b"\xff\n").unwrap_err().contains("UTF-8"));
+        assert!(parsed(b"{}").unwrap_err().contains("`id` is missing"));
     }
 }

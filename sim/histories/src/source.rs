@@ -20,27 +20,22 @@ const LINE_BYTES_MAX: u64 = 256 << 20;
 /// How often a followed file is polled for new data.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns the lines of a file, with their terminators. If `idle` is set, waits up to that long for
-/// the file to grow at each end of file.
+/// A line, including its terminator if it has one.
+pub(super) type RawLine = Vec<u8>;
+
+/// Returns the lines of a file. If `idle` is set, waits up to that long for the file to grow at
+/// each end of file.
 pub(super) fn read_lines(
     path: &Path,
     idle: Option<Duration>,
-) -> Result<impl Iterator<Item = Result<String, Error>>, Error> {
+) -> Result<impl Iterator<Item = Result<RawLine, Error>>, Error> {
     let to_error = |error: io::Error| match error.kind() {
         // The gzip decoder reports corrupt input with these error kinds.
         ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => Error::invalid_at(path, error),
         _ => Error::unreadable_input(path, &error),
     };
     let mut text = open_history_file(path, idle).map_err(to_error)?;
-    Ok((1u64..).map_while(move |number| {
-        let line = read_line(&mut text).map_err(|error| match error.kind() {
-            ErrorKind::InvalidData => {
-                Error::invalid_data(format!("{}:{number}: {error}", path.display()))
-            }
-            _ => to_error(error),
-        });
-        line.transpose()
-    }))
+    Ok(std::iter::from_fn(move || read_line(&mut text).map_err(to_error).transpose()))
 }
 
 fn open_history_file(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn BufRead>> {
@@ -66,7 +61,7 @@ fn open_history_file(path: &Path, idle: Option<Duration>) -> io::Result<Box<dyn 
     }
 }
 
-fn read_line(text: &mut impl BufRead) -> io::Result<Option<String>> {
+fn read_line(text: &mut impl BufRead) -> io::Result<Option<RawLine>> {
     let mut line = Vec::new();
     let read = text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
     if read as u64 == LINE_BYTES_MAX && line.last() != Some(&b'\n') {
@@ -74,7 +69,7 @@ fn read_line(text: &mut impl BufRead) -> io::Result<Option<String>> {
         let text = format!("a line is longer than {} MB", LINE_BYTES_MAX >> 20);
         return Err(io::Error::new(ErrorKind::InvalidData, text));
     }
-    Ok((read > 0).then(|| String::from_utf8(line).expect("the decoder yields UTF-8")))
+    Ok((read > 0).then_some(line))
 }
 
 /// A file whose reads wait at end of file for more data, for up to `idle_timeout`.

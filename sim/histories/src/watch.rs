@@ -37,7 +37,9 @@ pub(super) fn check_while_reading(
     while !reader.is_operation_list_closed() {
         match lines.recv_timeout(CHECK_INTERVAL_MIN) {
             Ok(line) => match line? {
-                partial if !partial.ends_with('\n') => reader.push_unterminated_line(partial)?,
+                partial if partial.last() != Some(&b'\n') => {
+                    reader.push_unterminated_line(partial)?
+                }
                 line => reader.push_line(line)?,
             },
             Err(RecvTimeoutError::Timeout) => {}

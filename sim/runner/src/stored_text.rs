@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufRead, Read};
 use std::path::Path;
 
-use config::text::{DAMAGED, is_damaged, transcode_to_utf8};
+use config::text::transcode_to_utf8;
 
 use crate::error::Error;
 
@@ -26,12 +26,11 @@ pub fn for_each_line(
     for number in 1_u64.. {
         let invalid =
             |why: &str| Error::invalid_data(format!("{}:{number}: {why}", path.display()));
-        let unreadable = |e| if is_damaged(&e) { invalid(DAMAGED) } else { Error::io(path, &e) };
         line.clear();
         while line.last() != Some(&b'\n') {
             let start = line.len();
             let mut chunk = reader.by_ref().take(CHUNK_BYTES);
-            if chunk.read_until(b'\n', &mut line).map_err(unreadable)? == 0 {
+            if chunk.read_until(b'\n', &mut line).map_err(|e| Error::io(path, &e))? == 0 {
                 break;
             }
             if line[start..].contains(&0) {
@@ -46,7 +45,9 @@ pub fn for_each_line(
         if line.is_empty() {
             break;
         }
-        let text = str::from_utf8(&line).map_err(|_| invalid(DAMAGED))?;
+        let text = str::from_utf8(&line).map_err(|_| {
+            invalid("not UTF-8, nor UTF-16 with a byte order mark; save it as UTF-8")
+        })?;
         visit(text.trim_end_matches(['\r', '\n'])).map_err(|why| invalid(&why))?;
     }
     Ok(())

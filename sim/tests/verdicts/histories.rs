@@ -93,13 +93,24 @@ fn violation_is_reported_with_its_prefix_and_a_diagram() {
 }
 
 #[test]
-fn text_in_another_encoding_is_rejected_with_its_line() {
+fn bytes_that_are_not_text_spoil_only_what_contains_them() {
     let dir = scratch_dir("histories-latin1");
-    fs::write(dir.join("latin1"), [edn_history("1").as_bytes(), b"; \xe9t\xe9\n"].concat())
-        .unwrap();
-    let output = wait_for_exit(spawn_judge(&dir, "latin1"));
-    assert_eq!(output.status.code(), Some(65));
-    assert!(output.stderr.starts_with(b"error: latin1:6: not UTF-8"), "{output:?}");
+    let judge = |bytes: &[&[u8]], flags: &str| {
+        fs::write(dir.join("h"), bytes.concat()).unwrap();
+        let output = wait_for_exit(spawn_judge(&dir, &format!("h --format json{flags}")));
+        let verdicts =
+            parse_json_lines(&output.stdout).iter().filter(|it| it["verdict"].is_string()).count();
+        (output.status.code(), verdicts, String::from_utf8(output.stderr).unwrap())
+    };
+    let (code, verdicts, errors) = judge(&[edn_history("1").as_bytes(), b"; \xe9t\xe9\n"], "");
+    assert_eq!((code, verdicts), (Some(65), 0));
+    assert!(errors.starts_with("error: h:6: the line is not valid UTF-8"), "{errors}");
+    let log = judge(&[b"INFO  jepsen.db - \xe9t\xe9\n", JEPSEN_LOG_HISTORY.as_bytes()], "");
+    assert_eq!((log.0, log.1), (Some(1), 1), "{log:?}");
+    let lines = judge(&[JSONL_HISTORY.as_bytes(), b"\xff\n", JSONL_HISTORY.as_bytes()], "");
+    assert_eq!((lines.0, lines.1), (Some(65), 2), "{lines:?}");
+    let cut = judge(&[edn_history("1").as_bytes(), b"{:error \"\xc3"], " --watch --idle 1");
+    assert_eq!((cut.0, cut.1), (Some(0), 1), "{cut:?}");
 }
 
 #[test]
