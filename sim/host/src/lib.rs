@@ -84,7 +84,7 @@ pub use pattern::LinePattern;
 pub use plants::{InjectedBug, concat_bug_lists};
 pub use rng::Rng;
 pub use thread::{CancelOnDrop, Task, Thread, Work};
-pub use util::{Invalid, invalid};
+pub use util::Invalid;
 
 use backend::{Backend, Op, OpFuture, OpOutput};
 use program::{ProgramThread, ScenarioNames};

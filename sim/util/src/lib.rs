@@ -3,7 +3,7 @@
 pub mod certificates;
 pub mod directories;
 pub mod failure_counts;
-pub mod invalid;
+mod invalid;
 pub mod invariants;
 pub mod minimise;
 pub mod shell;
