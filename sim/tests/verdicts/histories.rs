@@ -108,7 +108,9 @@ fn bytes_that_are_not_text_spoil_only_what_contains_them() {
     let log = judge(&[b"INFO  jepsen.db - \xe9t\xe9\n", JEPSEN_LOG_HISTORY.as_bytes()], "");
     assert_eq!((log.0, log.1), (Some(1), 1), "{log:?}");
     let lines = judge(&[JSONL_HISTORY.as_bytes(), b"\xff\n", JSONL_HISTORY.as_bytes()], "");
-    assert_eq!((lines.0, lines.1), (Some(65), 2), "{lines:?}");
+    // These histories are inconclusive, which decides the exit code.
+    assert_eq!((lines.0, lines.1), (Some(6), 2), "{lines:?}");
+    assert!(lines.2.starts_with("error: h:2: the line is not valid UTF-8"), "{lines:?}");
     let cut = judge(&[edn_history("1").as_bytes(), b"{:error \"\xc3"], " --watch --idle 1");
     assert_eq!((cut.0, cut.1), (Some(0), 1), "{cut:?}");
 }
