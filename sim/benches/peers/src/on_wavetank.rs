@@ -77,7 +77,7 @@ impl Connection for (Sender, Receiver) {
 
     async fn receive(&mut self) -> Option<u64> {
         let frame = self.1.recv().await.ok()??;
-        Some(u64::from_be_bytes(frame.part(0)?[..].try_into().ok()?))
+        Some(u64::from_be_bytes(frame.part_at_index(0)?[..].try_into().ok()?))
     }
 }
 
