@@ -109,8 +109,7 @@ impl<'a> HistoryReader<'a> {
         };
         if let Some(recording) = &mut self.parsed_history {
             let result = match self.dialect {
-                // A log may contain arbitrary bytes between its events.
-                Some(Dialect::Log) => recording.line(&String::from_utf8_lossy(line)),
+                Some(Dialect::Log) => read_log_line(recording, line),
                 _ => decode_line(line).and_then(|text| recording.line(text)),
             };
             return result.map_err(|why| Error::invalid_data(with_position(&why)));
@@ -218,6 +217,16 @@ impl<'a> HistoryReader<'a> {
 fn decode_line(line: &[u8]) -> Result<&str, Invalid> {
     std::str::from_utf8(line)
         .map_err(|e| invalid!("the line is not valid UTF-8: {e}; save the file as UTF-8"))
+}
+
+/// A log may contain arbitrary bytes between its events. In an event they could make two values equal.
+fn read_log_line(recording: &mut Recording, line: &[u8]) -> Result<(), Invalid> {
+    let count_before = recording.event_count();
+    recording.line(&String::from_utf8_lossy(line))?;
+    if recording.event_count() > count_before {
+        decode_line(line)?;
+    }
+    Ok(())
 }
 
 /// Parses a JSONL line. Returns `None` if it is blank.

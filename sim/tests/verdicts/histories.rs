@@ -107,6 +107,8 @@ fn bytes_that_are_not_text_spoil_only_what_contains_them() {
     assert!(errors.starts_with("error: h:6: the line is not valid UTF-8"), "{errors}");
     let log = judge(&[b"INFO  jepsen.db - \xe9t\xe9\n", JEPSEN_LOG_HISTORY.as_bytes()], "");
     assert_eq!((log.0, log.1), (Some(1), 1), "{log:?}");
+    let event = judge(&[b"INFO  jepsen.util - 0\t:invoke\t:write\t\"\xe9\"\n"], "");
+    assert!(event.2.starts_with("error: h:1: the line is not valid UTF-8"), "{event:?}");
     let lines = judge(&[JSONL_HISTORY.as_bytes(), b"\xff\n", JSONL_HISTORY.as_bytes()], "");
     // These histories are inconclusive, which decides the exit code.
     assert_eq!((lines.0, lines.1), (Some(6), 2), "{lines:?}");
