@@ -490,7 +490,7 @@ fn plan_records_the_final_power_loss_and_can_ask_for_a_sampled_one() {
         (fs::read_to_string(dir.0.join("kept.toml")).unwrap(), run["digest"].clone())
     };
     let (plan, digest) = kept_plan("--seed 1");
-    assert!(plan.contains("format = 2") && plan.contains("[[final_survivors]]"), "{plan}");
+    assert!(plan.contains("format = 3") && plan.contains("[[final_survivors]]"), "{plan}");
     dir.write_file("plan.toml", &plan);
     assert_eq!(kept_plan("--plan plan.toml").1, digest);
 
